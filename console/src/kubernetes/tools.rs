@@ -116,7 +116,10 @@ impl Tools {
             say(&format!("building {program} ({number} of {all}; once, and the first takes minutes)"));
             let out = self.program(program);
             let mut go = Command::new("go");
-            go.args(["build", "-mod=readonly", "-ldflags", &flags, "-o"]).arg(out).arg(package);
+            // Debug information would be dropped by the linker (`-w`), and the compiler spends much of its time collecting
+            // garbage. Neither setting changes the machine code, which benchmarks compare ours with.
+            go.args(["build", "-mod=readonly", "-gcflags=all=-dwarf=false", "-ldflags", &flags, "-o"]);
+            go.arg(out).arg(package).env("GOGC", "400").env("GOMEMLIMIT", "2GiB");
             run_go(&mut go, source, program)?;
         }
         let mut list = Command::new("go");

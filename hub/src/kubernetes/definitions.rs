@@ -8,7 +8,7 @@ use codeco_protocol::api::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, CONTAINERS_MAX, EdgeClusterSpec, EdgeClusterStatus, KIND,
     SERVICES_MAX,
 };
-use kube::core::schema::StructuralSchemaRewriter;
+use kube_core::schema::StructuralSchemaRewriter;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
