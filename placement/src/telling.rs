@@ -177,6 +177,20 @@ impl CopiesTold {
         gone.extend(facts);
         gone
     }
+
+    /// Publishes these news. A fact that a full state refuses is news again the next time.
+    pub fn publish(&mut self, state: &mut OwnState, news: CopyNews) {
+        for (key, fact) in news {
+            let Some(fact) = fact else {
+                state.remove(&key);
+                continue;
+            };
+            let replica = fact.replica.clone();
+            if !state.set(&key, Fact::Replica(Box::new(fact))) && state.fact(&key).is_none() {
+                self.0.remove(&replica);
+            }
+        }
+    }
 }
 
 /// The part of an entry that others hear of; none of a mere reservation.
@@ -205,16 +219,6 @@ fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, gist: &CopyGist) -> Repli
             restarts: words.restarts,
         },
         since: words.since,
-    }
-}
-
-/// Has a member tell these news of its copies.
-pub fn tell_copies(state: &mut OwnState, news: CopyNews) {
-    for (key, fact) in news {
-        match fact {
-            Some(fact) => state.set(&key, Fact::Replica(Box::new(fact))),
-            None => state.remove(&key),
-        };
     }
 }
 
@@ -311,8 +315,7 @@ mod tests {
         Workload { replica, token: Token::default(), spec }
     }
 
-    #[test]
-    fn copies_are_told_once_anew_when_they_differ_and_taken_back_when_they_are_gone() {
+    fn ledger() -> Ledger {
         let config = LedgerConfig {
             id: MemberId(1),
             name: NodeName::new("n1").unwrap(),
@@ -322,12 +325,33 @@ mod tests {
             lease: LeaseConfig::default(),
             first_nonce: 1,
         };
-        let (mut ledger, _) = Ledger::recover(config, &[], Incarnation(5));
+        Ledger::recover(config, &[], Incarnation(5)).0
+    }
+
+    #[test]
+    fn copy_that_a_full_state_refuses_is_published_once_there_is_room() {
+        let (mut ledger, mut told, mut state) = (ledger(), CopiesTold::default(), OwnState::new(1));
+        ledger.handle(BootTime(1), LedgerInput::Listed(vec![workload(0)]), &mut Vec::new());
+        let news = told.news(&ledger, |_, _| None);
+        let (key, fact) = news[0].clone();
+        let filler = Fact::Replica(Box::new(fact.unwrap()));
+        assert!((0..100_000).any(|number| !state.set(&number.to_string(), filler.clone())));
+        told.publish(&mut state, news);
+        assert!(state.fact(&key).is_none());
+        state.remove("0");
+        let news = told.news(&ledger, |_, _| None);
+        told.publish(&mut state, news);
+        assert!(state.fact(&key).is_some());
+    }
+
+    #[test]
+    fn copies_are_told_once_anew_when_they_differ_and_taken_back_when_they_are_gone() {
+        let mut ledger = ledger();
         let (mut told, mut state) = (CopiesTold::default(), OwnState::new(1));
         let mut tell = |ledger: &Ledger, restarts: u32| {
             let news = told.news(ledger, |_, _| Some(RunWords { restarts, ..RunWords::default() }));
             let count = news.len();
-            tell_copies(&mut state, news);
+            told.publish(&mut state, news);
             let copies = (0..3).filter(|index| state.fact(&key_of(&workload(*index).replica)).is_some());
             (count, copies.collect::<Vec<_>>())
         };

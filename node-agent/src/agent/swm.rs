@@ -17,9 +17,7 @@ use codeco_placement::election::elector::{
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput, LeadRecord, Mandate};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Upkeep};
-use codeco_placement::telling::{
-    CopiesTold, Gist, RunWords, brake_fact, cluster_fact, electorate_fact, tell_copies,
-};
+use codeco_placement::telling::{CopiesTold, Gist, RunWords, brake_fact, cluster_fact, electorate_fact};
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::Fact;
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
@@ -193,7 +191,7 @@ impl Effects<Ledger> for LedgerEffects {
         for fact in news.iter().filter_map(|(_, fact)| fact.as_ref()) {
             self.member.learn_app(fact.replica.app, &fact.app);
         }
-        let news = self.member.commons.publish(|state| tell_copies(state, news));
+        let news = self.member.commons.publish(|state| told.publish(state, news));
         if news {
             self.member.commons.tell_soon();
         }

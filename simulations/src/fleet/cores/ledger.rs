@@ -1,7 +1,6 @@
 //! A node's ledger.
 
 use codeco_placement::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
-use codeco_placement::telling::tell_copies;
 use codeco_protocol::gossip::Fact;
 use codeco_protocol::messages::{ControlMessage, NodeFacts};
 use codeco_protocol::units::{BootTime, MilliCpu};
@@ -190,7 +189,7 @@ impl World {
         let copies = process.copies.news(ledger, |_, _| None);
         let fact = Fact::Member(Box::new(process.fact.clone()));
         process.knowledge.publish_fact(now, "member", fact);
-        let news = process.knowledge.publish(now, |state| tell_copies(state, copies));
+        let news = process.knowledge.publish(now, |state| process.copies.publish(state, copies));
         let hurry = news || was_ready != ready;
         let told = hurry && process.knowledge.tell_soon(now);
         if told {
