@@ -40,6 +40,7 @@ fn are_the_same_when_played_again(seeds: Range<u64>, looked_at: u64) {
 }
 
 #[test]
+#[ignore = "full tier: .ci/run"]
 fn fleet_played_again_is_the_same_to_the_byte_however_many_are_played_at_a_time() {
     are_the_same_when_played_again(5..6, 5);
 }
@@ -61,7 +62,7 @@ const DIGEST_OF: &str = "CODECO_FLEET_DIGEST_OF";
 fn is_the_same_in(surroundings: &[(&str, &str)]) {
     let here = run(&scenario("chaos"), 2, Playing::default()).unwrap().digest;
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "fleet::fleet_is_the_same_in_other_surroundings", "--nocapture"]);
+    command.args(["--exact", "fleet::fleet_is_the_same_in_other_surroundings", "--ignored", "--nocapture"]);
     command.env_clear().env(DIGEST_OF, "2").envs(surroundings.iter().copied());
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -69,6 +70,7 @@ fn is_the_same_in(surroundings: &[(&str, &str)]) {
 }
 
 #[test]
+#[ignore = "full tier: .ci/run"]
 fn fleet_is_the_same_in_other_surroundings() {
     if let Ok(seed) = std::env::var(DIGEST_OF) {
         let outcome = run(&scenario("chaos"), seed.parse().unwrap(), Playing::default()).unwrap();

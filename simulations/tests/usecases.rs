@@ -49,6 +49,7 @@ fn use_cases_of_more_seeds_are_within_their_kpis() {
 }
 
 #[test]
+#[ignore = "full tier: .ci/run"]
 fn use_case_written_out_is_the_same_run_and_needs_no_other_file() {
     let scenario = scenario("media-streaming");
     let text = written_out(&scenario, 3).to_toml().unwrap();
@@ -58,6 +59,7 @@ fn use_case_written_out_is_the_same_run_and_needs_no_other_file() {
 }
 
 #[test]
+#[ignore = "full tier: .ci/run"]
 fn use_case_with_a_kpi_that_cannot_be_met_fails_and_names_it() {
     for name in USE_CASES {
         for number in 0..scenario(name).kpis.len() {
