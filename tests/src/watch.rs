@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::manifest::FENCED;
 use crate::process_table::{Looks, WorkloadProcess, is_alive, is_stopped};
+use crate::story::note;
 
 /// Pause between two looks.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -64,8 +65,13 @@ impl Watch {
 }
 
 impl Drop for Watch {
+    /// A story that fails for another reason never asks its watch, and could be excused although something ran twice.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
+        let doubles = self.so_far().doubles;
+        if std::thread::panicking() && !doubles.is_empty() {
+            note(format!("two copies of what may run once: {doubles:#?}"));
+        }
     }
 }
 
@@ -120,4 +126,36 @@ fn guard_marks(state: &Path) -> BTreeSet<String> {
     let folders = fs::read_dir(state.join("agents")).into_iter().flatten().flatten();
     let mark = |folder: PathBuf| fs::read_to_string(folder.join("guard").join("guard.id")).ok();
     folders.filter_map(|entry| mark(entry.path())).map(|mark| mark.trim().to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::catch_unwind;
+    use std::process::Command;
+
+    use super::*;
+    use crate::story::check;
+
+    /// Set in the test's own process: a broken promise would end the looks of all other tests.
+    const APART: &str = "TEST_APART";
+
+    #[test]
+    fn double_seen_before_a_story_fails_otherwise_is_a_broken_promise() {
+        if std::env::var_os(APART).is_none() {
+            let mut apart = Command::new(std::env::current_exe().unwrap());
+            let ran = apart.arg("double_seen_before_a_story").env(APART, "1").output().unwrap();
+            let said = String::from_utf8_lossy(&ran.stdout);
+            return assert!(said.contains("ok. 1 passed"), "{said}");
+        }
+        let is_broken_after = |doubles: BTreeSet<String>| {
+            let watched = Arc::new(Mutex::new(Watched { doubles, ..Watched::default() }));
+            let story = || {
+                let _watch = Watch { stop: Arc::default(), watched, thread: None };
+                panic!("waited in vain");
+            };
+            catch_unwind(story).is_err() && catch_unwind(check).is_err()
+        };
+        assert!(!is_broken_after([].into()));
+        assert!(is_broken_after(["db-0 ran twice".to_owned()].into()));
+    }
 }

@@ -59,9 +59,13 @@ impl Rough {
             (0..self.fleet.local.agents().len()).filter(|at| !self.down.contains_key(at)).collect();
         let victim = *self.random.choice(&up).unwrap();
         self.fleet.local.kill(Some(victim));
-        // Back before its lease has ended, or long after.
-        let pause = if self.random.bool() { self.random.u64(0..500) } else { self.random.u64(2_600..4_000) };
-        self.down.insert(victim, Instant::now() + Duration::from_millis(pause));
+        // The victim is back before its lease has ended, or after its lead has waited it out.
+        let pause = if self.random.bool() {
+            Duration::from_millis(self.random.u64(0..500))
+        } else {
+            self.fleet.lease() + Duration::from_millis(self.random.u64(600..2_000))
+        };
+        self.down.insert(victim, Instant::now() + pause);
         if let Some((size, order)) = order {
             self.note(name, size, &order.wait_with_output().unwrap());
         }
@@ -232,6 +236,9 @@ fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
         .stdin(Stdio::null())
         .spawn()
         .unwrap();
+    let seen = |_: &Fleet| watch.so_far().doubles.pop_first().ok_or_else(|| "no double".to_owned());
+    fleet.until("the watch has seen the stray process", seen).unwrap();
+    let doubles = watch.end().doubles;
     let (_, found) = audit(fleet.state()).unwrap();
     assert!(
         found.iter().any(|line| line.contains("9.9.9.9") && line.contains("never promised")),
@@ -240,9 +247,7 @@ fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
     let processes = workloads(|mark| books.node_of(mark).is_some());
     let found = codeco_tests::accounts::balance(&books, &processes);
     assert!(found.iter().any(|line| line.contains("9.9.9.9")), "{found:?}");
-    std::thread::sleep(Duration::from_millis(500));
     assert!(is_alive(&fenced), "the true one was not touched");
-    let doubles = watch.end().doubles;
     assert!(doubles.iter().any(|line| line.contains("9.9.9.9")), "{doubles:?}");
     stray.kill().unwrap();
     stray.wait().unwrap();

@@ -1,10 +1,9 @@
 //! Identity to the end, with real processes: clusters that renew their own certificates, members that come back with an
 //! expired one, wall clocks that are wrong, revocation, and an authority that hands over to another.
 
-#[allow(dead_code)]
 use std::ffi::OsString;
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::stage::{Stage, until, workspace};
 use codeco_console::local::{RuntimeKind, free_address};
@@ -30,33 +29,13 @@ pub(crate) const STORIES: &[Story] = &[
 
 /// Life of certificates where it is short.
 const LIFE: Duration = Duration::from_secs(30);
-/// Life of certificates where a cluster is cut off.
-const MINUTE: Duration = Duration::from_secs(60);
-/// Longest wait for what takes several lives of a certificate; only a test that fails waits so long.
-const LONG: Duration = Duration::from_secs(400);
 
 fn short_lived() -> Vec<OsString> {
-    lived(LIFE)
-}
-
-fn lived(life: Duration) -> Vec<OsString> {
-    vec!["--certificate-seconds".into(), life.as_secs().to_string().into()]
+    vec!["--certificate-seconds".into(), LIFE.as_secs().to_string().into()]
 }
 
 fn wall_now() -> u64 {
     u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
-}
-
-/// Looks until `look` says yes, for what takes long.
-fn until_long<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + LONG;
-    loop {
-        match look() {
-            Ok(found) => return found,
-            Err(seen) => assert!(Instant::now() < deadline, "waited in vain for {what}; last seen: {seen}"),
-        }
-        std::thread::sleep(Duration::from_millis(200));
-    }
 }
 
 /// The certificate an agent has on disk.
@@ -91,8 +70,7 @@ fn disconnects(stage: &Stage, member: &str) -> usize {
 
 /// Nobody of a cluster that is cut off ever expires: it leads, places, and takes back who had expired.
 fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_expired_agent_back() {
-    let hub_args = lived(MINUTE);
-    let mut stage = Stage::with_hub(1, 3, RuntimeKind::Simulated, Vec::new(), hub_args, |_| {});
+    let mut stage = Stage::with_hub(1, 3, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let members = ["edge-1/node-1", "edge-1/node-2", "edge-1/node-3"];
     let lead = until("the lead to be made an issuer", || {
@@ -108,7 +86,7 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     // Under load: everybody gets a fresh one, and nobody's connections or replicas notice.
     let tokens = stage.tokens();
     let before: Vec<usize> = members.iter().map(|member| disconnects(&stage, member)).collect();
-    until_long("everybody to have renewed at the hub", || {
+    until("everybody to have renewed at the hub", || {
         let certs = stage.list(&["get", "certs", "--cluster", "edge-1"]);
         let renewed = certs.iter().filter(|cert| cert["renewals"].as_u64() >= Some(2)).count();
         if renewed == 3 { Ok(()) } else { Err(format!("{certs:#?}")) }
@@ -123,10 +101,10 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     // No packet between the hub and anybody, also who starts again, for as long as it takes: it is healed below.
     stage.run(&["fault", "partition", "hub", "--for", "15m"]).ok();
     let cut = WallTime(wall_now());
-    until_long("two lives of a certificate to pass", || {
+    until("two lives of a certificate to pass", || {
         let begun: Vec<u64> =
             [0, 1].map(|at| kept(&stage.fleet.agents()[at].state).validity().not_before.0).to_vec();
-        let late = cut.0 + 2 * u64::try_from(MINUTE.as_millis()).unwrap();
+        let late = cut.0 + 2 * u64::try_from(LIFE.as_millis()).unwrap();
         if begun.iter().all(|begun| *begun > late) { Ok(()) } else { Err(format!("{begun:?} of {late}")) }
     });
     for at in [0, 1] {
@@ -165,7 +143,7 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
         let moved = token.starts_with("edge-1/node-3 ");
         assert!(moved || tokens_now.get(name) == Some(token), "{name}: {token} became {tokens_now:?}");
     }
-    until_long("everybody to renew at the hub again", || {
+    until("everybody to renew at the hub again", || {
         let certs = stage.list(&["get", "certs", "--cluster", "edge-1"]);
         let here = certs.iter().filter(|cert| cert["issuer"] == "authority").count();
         if here == 3 { Ok(()) } else { Err(format!("{certs:#?}")) }
@@ -181,7 +159,7 @@ fn cluster_that_was_off_until_all_certificates_had_expired_starts_again_without_
     }
     let states: Vec<_> = stage.fleet.agents().iter().map(|agent| agent.state.clone()).collect();
     let ends = states.iter().map(|state| kept(state).validity().not_after.0).max().unwrap();
-    until_long("the certificates to expire", || {
+    until("the certificates to expire", || {
         let now = wall_now();
         if now > ends + 1_000 { Ok(()) } else { Err(format!("{} ms left", ends + 1_000 - now)) }
     });
@@ -197,7 +175,7 @@ fn cluster_that_was_off_until_all_certificates_had_expired_starts_again_without_
 fn node_that_returns_with_an_expired_certificate_is_flagged_renews_and_takes_work() {
     let mut stage = Stage::with_hub(1, 2, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.fleet.kill(Some(1));
-    until_long("the certificate of node-2 to expire", || {
+    until("the certificate of node-2 to expire", || {
         let node = node(&stage, "edge-1/node-2");
         if raised(&node, "CertificateExpired") { Ok(()) } else { Err(format!("{node:#}")) }
     });
@@ -229,7 +207,7 @@ fn nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged() {
     }
     let table = stage.run(&["get", "nodes"]).ok();
     assert!(table.contains("Ready,ClockUnknown"), "{table}");
-    until_long("everybody to have renewed", || {
+    until("everybody to have renewed", || {
         let certs = stage.list(&["get", "certs", "--cluster", "edge-1"]);
         let renewed = certs.iter().filter(|cert| cert["renewals"].as_u64() >= Some(2)).count();
         if renewed == 2 { Ok(()) } else { Err(format!("{certs:#?}")) }

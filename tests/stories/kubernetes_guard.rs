@@ -9,7 +9,7 @@ use codeco_console::kubernetes::{Cluster, Part, PlayedNode};
 use codeco_protocol::api::{ENV_APP, ENV_FENCING_TOKEN};
 use codeco_protocol::checkpoint::{ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH};
 use codeco_tests::{CONTAINERS, Story, story};
-use codeco_tests::{Fleet, IMAGE, Lease, RealNode, Shape, kubernetes, program};
+use codeco_tests::{Fleet, IMAGE, Lease, RealNode, Shape, kubernetes, never, program};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -20,6 +20,8 @@ pub(crate) const STORIES: &[Story] =
 const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
 /// Longest wait for anything on a busy machine. Nothing is judged by it.
 const PATIENCE: Duration = Duration::from_secs(90);
+/// Pause between two looks at all processes: guard and kubelet need the processor to be in time.
+const PAUSE: Duration = Duration::from_millis(10);
 
 /// One copy at most, on a node of this name if one is given.
 fn once(app: &str, node: Option<&str>) -> String {
@@ -134,12 +136,12 @@ impl Stage {
         (token, agents.iter().position(|agent| node.ends_with(&agent.name)).unwrap())
     }
 
-    /// Looks without a pause until another copy runs: never two at once. Returns when the first one had ended.
+    /// Looks until another copy runs: never two at once. Returns when the first one had ended.
     fn watch_move(&self, app: &str, first: &str, since: Instant) -> Duration {
         let mut ended = None;
         loop {
             let now = tokens(app);
-            assert!(now.len() <= 1, "two copies run: {now:?}");
+            never("two copies of what may run once", (now.len() > 1).then_some(&now));
             if !now.contains(first) && ended.is_none() {
                 ended = Some(since.elapsed());
             }
@@ -147,6 +149,7 @@ impl Stage {
                 return ended.unwrap();
             }
             assert!(since.elapsed() < PATIENCE, "{now:?} runs\n{}", self.fleet.logs());
+            std::thread::sleep(PAUSE);
         }
     }
 
@@ -207,11 +210,8 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
         .kubectl(&[&["delete", "pod", "--force", "--grace-period=0"][..], &pod].concat(), "")
         .unwrap();
     loop {
-        assert!(
-            containers("patient").len() <= 1,
-            "two copies run {:?} after it was deleted",
-            forced.elapsed()
-        );
+        let copies = containers("patient");
+        never("two copies after a pod was deleted by force", (copies.len() > 1).then_some(&copies));
         let now = processes("patient");
         if now.is_disjoint(&first) && !now.is_empty() {
             break;
@@ -220,6 +220,7 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
             let pods = stage.cluster.kubectl(&["describe", "pods"], "").unwrap();
             panic!("nothing follows it\n{pods}\n{}", stage.fleet.logs());
         }
+        std::thread::sleep(PAUSE);
     }
     println!("pod deleted by force: the next one ran {:?} later", forced.elapsed());
     stage.cluster.kubectl(&["uncordon", &node], "").unwrap();

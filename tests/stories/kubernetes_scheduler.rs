@@ -286,7 +286,7 @@ fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_
         memory: "4Gi".into(),
     };
     cluster.add_nodes(&(0..4).map(node).collect::<Vec<_>>()).unwrap();
-    let running = schedule(&cluster, Authority::Move);
+    let _running = schedule(&cluster, Authority::Move);
     for disk in [disk("node-1"), disk("node-3")] {
         cluster.kubectl(&["apply", "-f", "-"], &disk).unwrap();
     }
@@ -317,13 +317,11 @@ fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_
         cluster
             .kubectl(&["get", "events", "--field-selector", &field, "-o", "jsonpath={.items[*].message}"], "")
     };
-    running.runtime.block_on(async {
-        let events = || events("Scheduled").unwrap();
-        while events().matches("Successfully assigned default/").count() < 9 {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        assert!(events().contains("best of "), "with our reasons: {}", events());
+    let scheduled = crate::stage::until("each pod has its event", || {
+        let said = events("Scheduled").map_err(|e| e.to_string())?;
+        if said.matches("Successfully assigned default/").count() >= 9 { Ok(said) } else { Err(said) }
     });
+    assert!(scheduled.contains("best of "), "with our reasons: {scheduled}");
 
     let big = |name: &str, cpu: &str| {
         format!(

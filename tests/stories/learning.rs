@@ -6,9 +6,8 @@
 
 use std::ffi::OsString;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use crate::stage::Stage;
+use crate::stage::{Stage, until};
 use codeco_console::local::RuntimeKind;
 use codeco_tests::{Story, story};
 use serde_json::Value;
@@ -17,19 +16,6 @@ pub(crate) const STORIES: &[Story] =
     &[story!(learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_back_on_nonsense, 8)];
 
 const STEP_MS: &str = "240";
-/// Learning takes its time on a busy machine; only a test that fails waits so long.
-const PATIENCE: Duration = Duration::from_secs(150);
-
-fn until<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match look() {
-            Ok(found) => return found,
-            Err(seen) => assert!(Instant::now() < deadline, "waited in vain for {what}; last seen: {seen}"),
-        }
-        std::thread::sleep(Duration::from_millis(200));
-    }
-}
 
 /// Periods of sixteen steps with a little noise: processor around `middle`, memory around a third.
 fn wave(middle: f64, reach: f64) -> String {

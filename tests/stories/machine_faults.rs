@@ -248,7 +248,8 @@ fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_n
     for old in scene.of_kind(true) {
         assert!(is_alive(old), "a stopped guard ends nothing: {old:?}");
         let new = &successors[&old.replica];
-        assert!(number(&new.token) > number(&old.token), "{} is not fenced off by {}", old.token, new.token);
+        let is_fenced_off = number(&new.token) > number(&old.token);
+        never("a successor whose token is not greater", (!is_fenced_off).then_some((&old.token, &new.token)));
     }
     // Up to here nothing ran twice; from here on again, once the machine knows what time it is.
     let watched = std::mem::replace(&mut scene.watch, Watch::start(scene.fleet.state())).end();
@@ -292,7 +293,7 @@ fn node_that_lost_its_disk_joins_as_another_and_promises_nothing_that_the_lost_o
         book.committed()
     };
     let twice: Vec<_> = of(&scene.books).intersection(&of(&books)).cloned().collect();
-    assert!(twice.is_empty(), "promised again: {twice:?}");
+    never("promised again", twice);
     let name = scene.name.clone();
     scene.end(Some(&name));
 }

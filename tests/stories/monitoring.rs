@@ -71,7 +71,7 @@ impl Prometheus {
         std::fs::write(folder.join("rules.yaml"), rules).unwrap();
         let targets: Vec<String> = targets.iter().map(ToString::to_string).collect();
         let config = format!(
-            "global: {{scrape_interval: 250ms, scrape_timeout: 250ms, evaluation_interval: 250ms}}\nrule_files: \
+            "global: {{scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}}\nrule_files: \
              [rules.yaml]\nscrape_configs:\n- job_name: codeco\n  static_configs:\n  - targets: {targets:?}\n"
         );
         std::fs::write(folder.join("prometheus.yml"), config).unwrap();

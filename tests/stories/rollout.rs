@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::PlannedAction;
 use codeco_tests::history::{app, extremes, history};
-use codeco_tests::{Fleet, Lease, Shape};
+use codeco_tests::{Fleet, Lease, Shape, Watch, never};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
@@ -25,6 +25,7 @@ fn settled(fleet: &Fleet) -> BTreeMap<(String, u32), (String, String)> {
 
 fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_allows() {
     let mut fleet = Fleet::start(SHAPE).unwrap();
+    let watch = Watch::start(fleet.state());
     let told = fleet.state().join("history");
     let first = fleet.write_manifest("first", &app(&told, 1)).unwrap();
     let planned = fleet.plan(&first).unwrap();
@@ -78,6 +79,7 @@ fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_a
     assert!(after.values().all(|(_, on)| *on != node), "{after:?}");
     fleet.codeco(&["uncordon", &name]).unwrap();
 
+    never("two copies of what may run once", &watch.end().doubles);
     let lines = history(&told).unwrap();
     for service in ["single", "free"] {
         let (fewest, most) = extremes(&lines, service);

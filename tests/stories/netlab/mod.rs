@@ -35,7 +35,7 @@ pub(crate) const STORIES: &[Story] = &[
 /// Agents of the first and of the second cluster. The first of each founds its electorate, and usually leads.
 const FIRST: [usize; 3] = [0, 1, 2];
 const SECOND: [usize; 3] = [3, 4, 5];
-/// Longer than a lease, and than it takes a member to be believed dead.
+/// Least length of a fault: longer than it takes a member to be believed dead.
 const HOLD: Duration = Duration::from_secs(6);
 
 fn agents(numbers: &[usize]) -> Vec<Place> {

@@ -197,7 +197,7 @@ impl Trial {
     }
 
     /// One fault: orders are given while it lasts, or, where it strikes the hub that takes them, just before. It lasts for
-    /// `hold` and until `during` has seen what it waits for.
+    /// `hold`, longer than a lease, and until `during` has seen what it waits for.
     pub(crate) fn suffer(
         &mut self,
         name: &str,
@@ -218,6 +218,7 @@ impl Trial {
         // Of a hub that is killed or stopped no effect has to be waited for, and it takes no order.
         let effect = self.order_until("the fault has an effect", |trial| lasting.bites(&trial.field));
         during(self);
+        let hold = hold.max(self.field.fleet.lease() + Duration::from_secs(1));
         std::thread::sleep(hold.saturating_sub(began.elapsed()));
         self.nothing_wrong();
         self.free_run_on(|_| all_run_on, &format!("by {name}"));
