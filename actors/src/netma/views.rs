@@ -16,9 +16,11 @@ pub const ESTIMATES_MAX: usize = 4_096;
 /// The links of one member, called `from`.
 pub(super) fn link_views(commons: &Commons, core: &Netma, from: &str, now: BootTime) -> Vec<LinkView> {
     let views = core.links().map(|(member, link)| {
-        let relay = commons.link(member).and_then(|connection| commons.via(&connection));
+        let connection = commons.link(member);
+        let status = status(link.state(), connection.is_some());
+        let relay = connection.and_then(|connection| commons.via(&connection));
         let via = relay.map(|relay| name_of(commons, relay));
-        LinkView { via, ..link_view(from, name_of(commons, member), link, now) }
+        LinkView { via, ..link_view(from, name_of(commons, member), status, link, now) }
     });
     views.collect()
 }
@@ -41,17 +43,22 @@ pub(crate) fn name_of(commons: &Commons, member: MemberId) -> String {
     }
 }
 
-fn link_view(from: &str, to: String, link: &Link, now: BootTime) -> LinkView {
+/// The state is that of the last look. A relayed connection that has ended since would read as a direct link that is up.
+fn status(state: LinkState, is_connected: bool) -> LinkStatus {
+    match state {
+        LinkState::Up if is_connected => LinkStatus::Up,
+        LinkState::Silent => LinkStatus::Silent,
+        LinkState::Down => LinkStatus::Down,
+        LinkState::Up | LinkState::Idle => LinkStatus::Idle,
+    }
+}
+
+fn link_view(from: &str, to: String, status: LinkStatus, link: &Link, now: BootTime) -> LinkView {
     let micros = |value: Option<Micros>| value.map(|value| value.0);
     LinkView {
         from: from.to_owned(),
         to,
-        status: match link.state() {
-            LinkState::Up => LinkStatus::Up,
-            LinkState::Silent => LinkStatus::Silent,
-            LinkState::Down => LinkStatus::Down,
-            LinkState::Idle => LinkStatus::Idle,
-        },
+        status,
         source: LinkSource::Measured,
         via: None,
         rtt_us: micros(link.round_trip()),
@@ -125,6 +132,13 @@ mod tests {
     fn place(name: &str, wanted: bool) -> Place {
         let point = Coordinate { position: [0; 3], height: 2_000, error_permille: 100 };
         Place { name: name.into(), point: Some(point), age_ms: 7, wanted }
+    }
+
+    #[test]
+    fn link_whose_connection_has_ended_since_the_last_look_is_not_up() {
+        assert_eq!(status(LinkState::Up, true), LinkStatus::Up);
+        assert_eq!(status(LinkState::Up, false), LinkStatus::Idle);
+        assert_eq!(status(LinkState::Down, false), LinkStatus::Down);
     }
 
     #[test]
