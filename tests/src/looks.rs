@@ -9,8 +9,10 @@ use crate::story::check;
 
 /// Longest wait for anything on a busy machine. Nothing is judged by it: it only ends a story that would hang.
 pub const PATIENCE: Duration = Duration::from_secs(180);
-/// Pause between two looks.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Bounds of the pause after a look, which is twice as long as the look took: one that starts kubectl would otherwise take
+/// the processor from the fleet that it waits for.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 thread_local! {
     static LOOKS: Cell<bool> = const { Cell::new(false) };
@@ -40,6 +42,7 @@ pub(crate) fn keep_panics_of_looks() {
 pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> Result<T, Trouble> {
     let began = Instant::now();
     loop {
+        let asked = Instant::now();
         let outer = LOOKS.replace(true);
         let looked = catch_unwind(AssertUnwindSafe(&mut look));
         LOOKS.set(outer);
@@ -50,7 +53,7 @@ pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> Resu
                 let (what, logs) = (what.to_owned(), String::new());
                 return Err(Trouble::InVain { what, seconds: PATIENCE.as_secs(), last, logs });
             }
-            Err(_) => std::thread::sleep(PAUSE),
+            Err(_) => std::thread::sleep((asked.elapsed() * 2).clamp(PAUSE_MIN, PAUSE_MAX)),
         }
     }
 }

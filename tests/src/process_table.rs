@@ -1,6 +1,5 @@
 //! What the process table says.
 
-use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
 
@@ -27,12 +26,20 @@ pub fn workloads(ours: impl Fn(&str) -> bool) -> Vec<WorkloadProcess> {
     Looks::default().workloads(ours)
 }
 
-/// Looks that follow each other closely. The kernel reads an environment slowly, so those of strangers are seldom read again.
+/// Looks that follow each other closely. The kernel reads an environment slowly, so known processes are seldom read again.
 #[derive(Debug, Default)]
 pub(crate) struct Looks {
     number: u32,
-    /// Processes that are no workloads, with the number of the look that found them.
-    strangers: HashMap<u32, u32>,
+    /// Processes of the last look, by rising id.
+    known: Vec<Known>,
+}
+
+#[derive(Debug)]
+struct Known {
+    pid: u32,
+    /// Number of the look that found it.
+    since: u32,
+    workload: Option<WorkloadProcess>,
 }
 
 /// A new process is read at each of so many looks, because it has its environment only when it executes its program; later at
@@ -40,22 +47,24 @@ pub(crate) struct Looks {
 const EARLY: u32 = 16;
 
 impl Looks {
-    /// The same as [`workloads`].
+    /// The same as [`workloads`], but a process that has ended may be listed until its parent has waited for it.
     pub(crate) fn workloads(&mut self, ours: impl Fn(&str) -> bool) -> Vec<WorkloadProcess> {
         self.number += 1;
-        let (mut strangers, mut found) = (HashMap::new(), Vec::new());
-        for pid in pids() {
-            let since = self.strangers.get(&pid).copied().unwrap_or(self.number);
-            let due = self.number - since < EARLY || self.number.wrapping_add(pid).is_multiple_of(EARLY);
-            match due.then(|| read(pid)).flatten() {
-                Some(process) => found.push(process),
-                None => {
-                    strangers.insert(pid, since);
-                }
+        let mut found = Vec::new();
+        let mut known = std::mem::take(&mut self.known).into_iter().peekable();
+        let mut pids: Vec<u32> = pids().collect();
+        pids.sort_unstable();
+        for pid in pids {
+            while known.next_if(|gone| gone.pid < pid).is_some() {}
+            let new = Known { pid, since: self.number, workload: None };
+            let mut process = known.next_if(|known| known.pid == pid).unwrap_or(new);
+            let is_early = process.workload.is_none() && self.number - process.since < EARLY;
+            if is_early || self.number.wrapping_add(pid).is_multiple_of(EARLY) {
+                process.workload = read(pid);
             }
+            found.extend(process.workload.as_ref().filter(|workload| ours(&workload.guard)).cloned());
+            self.known.push(process);
         }
-        self.strangers = strangers;
-        found.retain(|process| ours(&process.guard));
         found
     }
 }
@@ -103,10 +112,10 @@ fn pids() -> impl Iterator<Item = u32> {
 /// `None` for processes of others, and for dead ones that nobody has waited for yet.
 fn read(pid: u32) -> Option<WorkloadProcess> {
     let environ = fs::read(format!("/proc/{pid}/environ")).ok()?;
-    let entries = || environ.split(|byte| *byte == 0);
+    // Text is searched by optimised code of the standard library; a loop over bytes here is not optimised.
+    let environ = String::from_utf8_lossy(&environ);
     let value = |name: &str| {
-        let found = entries().find_map(|entry| entry.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
-        Some(String::from_utf8_lossy(found).into_owned())
+        environ.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('=')).map(str::to_owned)
     };
     let guard = value("CODECO_GUARD")?;
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -147,15 +156,12 @@ mod tests {
         };
         let before = found(3 * EARLY);
         child.stdin.take().unwrap().write_all(b"\n").unwrap();
-        let name = format!("/proc/{pid}/comm");
-        let runs = until("it to be another program", || match fs::read_to_string(&name) {
-            Ok(name) if name == "sleep\n" => Ok(()),
-            other => Err(format!("{other:?}")),
-        });
+        let runs = until("it to be a workload", || read(pid).ok_or_else(|| "a stranger".to_owned()));
         let after = found(EARLY);
         child.kill().unwrap();
         child.wait().unwrap();
         runs.unwrap();
+        assert!(!found(1), "a process that is gone is forgotten at once");
         assert!(!before && after, "{before} {after}");
     }
 }

@@ -86,8 +86,7 @@ fn watch(state: &Path, stop: &AtomicBool, watched: &Mutex<Watched>) {
         let mut by_replica: BTreeMap<String, Vec<WorkloadProcess>> = BTreeMap::new();
         let mut seen = 0;
         for process in looks.workloads(|mark| marks.contains(mark)) {
-            // What is stopped does nothing: on a paused machine nothing else is to be had.
-            if is_fenced(&process.replica) && !is_stopped(&process) {
+            if is_fenced(&process.replica) {
                 seen += 1;
                 by_replica.entry(process.replica.clone()).or_default().push(process);
             }
@@ -106,14 +105,14 @@ fn watch(state: &Path, stop: &AtomicBool, watched: &Mutex<Watched>) {
 /// Two processes under different tokens or guards that are both still there after both have been found: then there
 /// was a moment at which both ran.
 fn double(processes: &[WorkloadProcess]) -> Option<String> {
-    let first = processes.first()?;
-    let (one, others): (Vec<_>, Vec<_>) =
-        processes.iter().partition(|p| p.token == first.token && p.guard == first.guard);
-    let other = others.into_iter().find(|process| is_alive(process))?;
-    let one = one.into_iter().find(|process| is_alive(process))?;
-    is_alive(other).then(|| {
-        format!("{} ran under {} and under {} at the same time", one.replica, one.token, other.token)
-    })
+    // A stopped process does nothing: on a paused machine nothing else is to be had.
+    let runs = |process| !is_stopped(process) && is_alive(process);
+    let (one, other) = processes
+        .iter()
+        .flat_map(|one| processes.iter().map(move |other| (one, other)))
+        .filter(|(one, other)| (&one.token, &one.guard) < (&other.token, &other.guard))
+        .find(|(one, other)| runs(*other) && runs(*one) && is_alive(other))?;
+    Some(format!("{} ran under {} and under {} at the same time", one.replica, one.token, other.token))
 }
 
 /// Whether a replica, `APP-UID/SERVICE-INDEX`, must not run twice.

@@ -126,7 +126,7 @@ struct Stage {
 impl Stage {
     fn set() -> Self {
         let tools = kubernetes();
-        let folder = TempDir::with_prefix("codeco-examples-").unwrap();
+        let folder = codeco_tests::folder("codeco-examples-").unwrap();
         let start = |name: &str| Cluster::start(&tools, &folder.path().join(name), name).unwrap();
         let management = start("management");
         management.define_apps().unwrap();

@@ -86,7 +86,7 @@ impl Stage {
     /// The first node is only played, and has no guard; the others are real.
     fn set() -> Self {
         let tools = kubernetes();
-        let folder = TempDir::with_prefix("codeco-guard-").unwrap();
+        let folder = codeco_tests::folder("codeco-guard-").unwrap();
         let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
         cluster.define_apps().unwrap();
         let name = "node-1".to_owned();

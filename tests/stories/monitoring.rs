@@ -9,7 +9,6 @@ use codeco_console::local;
 use codeco_tests::{Fleet, Lease, Shape};
 use codeco_tests::{PROMETHEUS, Story, story};
 use serde_json::Value;
-use tempfile::TempDir;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(rules_are_accepted_and_do_what_their_tests_say_and_the_operators_are_the_same, 1)
@@ -121,7 +120,7 @@ fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
     .unwrap();
     let agents = fleet.local.agents().iter().map(local::LocalAgent::http);
     let targets: Vec<SocketAddr> = agents.chain([fleet.local.hub_http()]).collect();
-    let folder = TempDir::with_prefix("codeco-prometheus-").unwrap();
+    let folder = codeco_tests::folder("codeco-prometheus-").unwrap();
     let prometheus = Prometheus::start(folder.path(), &targets);
     let file = fleet.write_manifest("one", &codeco_tests::app("one", 1, 1)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();

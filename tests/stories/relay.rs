@@ -2,6 +2,7 @@
 //! of its own; the hub's has a leg in each and forwards no IP packet. Through the hub's relay they see each other anyway,
 //! elect and follow a lead, and decide; the hub has no part in their connections.
 use std::fs::File;
+use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -167,6 +168,14 @@ impl Fleet {
         line.and_then(|value| value.parse().ok()).ok_or_else(|| format!("no {sample} in {text}"))
     }
 
+    /// Waits until a sample is within these bounds.
+    fn counts(&self, space: &str, http: u16, sample: &str, bounds: impl RangeBounds<f64>) {
+        self.until(sample, || {
+            let value = self.metric(space, http, sample)?;
+            if bounds.contains(&value) { Ok(()) } else { Err(value.to_string()) }
+        });
+    }
+
     fn logs(&self) -> String {
         let mut text = String::new();
         for name in ["hub", "a", "b", "c"] {
@@ -183,7 +192,7 @@ impl Fleet {
 }
 
 fn start(sites: Sites) -> Fleet {
-    let folder = TempDir::with_prefix("codeco-relay-").unwrap();
+    let folder = codeco_tests::folder("codeco-relay-").unwrap();
     let mut fleet = Fleet { processes: Vec::new(), sites, folder };
     fleet.begin("hub", "hub", &["hub", "--listen", "0.0.0.0:7300"], None);
     fleet.until("the hub answers", || fleet.codeco_if_ready());
@@ -260,10 +269,9 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
     assert!(of_a.found.contains("west/b via hub"), "{of_a:?}");
 
     // The hub passes packets on, and is an end of three connections: its own.
-    let forwarded = fleet.metric("hub", 7301, "codeco_relay_packets_total{result=\"forwarded\"}").unwrap();
-    assert!(forwarded > 50.0, "{forwarded}");
-    assert!((fleet.metric("hub", 7301, "codeco_links").unwrap() - 3.0).abs() < 0.1);
-    assert!(fleet.metric("0", 7401, "codeco_links_relayed").unwrap() > 1.9);
+    fleet.counts("hub", 7301, "codeco_relay_packets_total{result=\"forwarded\"}", 51.0..);
+    fleet.counts("hub", 7301, "codeco_links", 3.0..=3.0);
+    fleet.counts("0", 7401, "codeco_links_relayed", 2.0..);
     let explained = fleet.ask("0", "https://127.0.0.1:7402", &["explain", "app/none"]);
     let said = String::from_utf8_lossy(&explained.stderr).into_owned();
     assert!(!said.contains("can only dial out"), "{said}");
@@ -291,7 +299,7 @@ fn way_that_opens_later_is_used_instead_of_the_relay() {
     let link = fleet.until("members of one cluster are linked", || fleet.link("west/a", "west/b"));
     assert_eq!(link.via.as_deref(), Some("hub"));
     let relayed = "codeco_relay_packets_total{result=\"sent\"}";
-    assert!(fleet.metric("0", 7401, relayed).unwrap() > 10.0);
+    fleet.counts("0", 7401, relayed, 11.0..);
 
     fleet.sites.forward(true).unwrap();
     // The direct way is tried after a minute, and then two minutes later.

@@ -21,8 +21,8 @@ const DEFINITIONS: &str = concat!(
 );
 /// How long an API server may take until it answers, also where several start on two cores.
 const READY_DEADLINE: Duration = Duration::from_secs(60);
-/// Time between two questions whether it does.
-const LOOK: Duration = Duration::from_millis(50);
+/// Time between two questions whether it does. Each starts kubectl, which takes the processor from the server.
+const LOOK: Duration = Duration::from_millis(400);
 /// What a kubelet takes.
 const LEASE_S: u32 = 40;
 /// Its one user, who may do everything.

@@ -77,6 +77,8 @@ pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::
     if std::env::var_os(PROGRAM_VARIABLE).is_none() {
         command.env(PROGRAM_VARIABLE, program);
     }
+    // Kubernetes' programs take much of the stories' processor time: their garbage collector gets more memory instead.
+    command.env("GOGC", "300").env("GOMEMLIMIT", "768MiB");
     command.stdin(Stdio::null());
     if !shown {
         let file = File::create(&log)?;

@@ -16,6 +16,9 @@ const UNDER_LOAD: &str = include_str!("../../under-load.toml");
 /// Slowest stories that are listed at the end.
 const SLOWEST: usize = 5;
 
+/// Stories that wait for slots. Tokio's mutex is first come, first served, which the standard library's does not promise.
+static QUEUE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// Notes of a run, printed at its end.
 #[derive(Debug, Default)]
 struct Told {
@@ -149,7 +152,12 @@ fn tell(story: &'static Story, program: &str, shown: bool, told: &Mutex<Told>) -
         return if no_skip { Err(missing.into()) } else { Ok(Completion::ignored_with(missing)) };
     }
     let name = story.name();
-    let slots = Slots::take(story.members)?;
+    let slots = {
+        // Stories ask in their order. If all asked at once, small ones would overtake the large and long ones, and each
+        // would hold up the others while it measures the load.
+        let _first = QUEUE.blocking_lock();
+        Slots::take(story.members)?
+    };
     let (began, pressure) = (Instant::now(), Pressure::now());
     let first = child::run(&name, program, slots.number(), shown)?;
     let waited = pressure.since();

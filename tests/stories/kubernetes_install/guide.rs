@@ -12,7 +12,6 @@ use std::time::Duration;
 use codeco_console::kubernetes::{Cluster, Part, merged_kubeconfig};
 use codeco_tests::kubernetes;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::pods::{Program, object};
 use super::stage::{Addresses, deploy, node};
@@ -112,7 +111,7 @@ impl Kubelets<'_> {
 
 fn every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says() {
     let tools = kubernetes();
-    let folder = TempDir::with_prefix("codeco-guide-").unwrap();
+    let folder = codeco_tests::folder("codeco-guide-").unwrap();
     let start = |(name, nodes): (&str, u8)| {
         let mut cluster = Cluster::start(&tools, &folder.path().join("clusters").join(name), name).unwrap();
         cluster.start_part(Part::Scheduler).unwrap();

@@ -56,7 +56,7 @@ pub(crate) fn deploy(name: &str) -> PathBuf {
 impl Stage {
     pub(crate) fn start(nodes: u32) -> Self {
         let tools = kubernetes();
-        let folder = TempDir::with_prefix("codeco-install-").unwrap();
+        let folder = codeco_tests::folder("codeco-install-").unwrap();
         let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
         if nodes > 0 {
             // Pods of DaemonSets and StatefulSets are bound by it.
