@@ -48,6 +48,13 @@ fn on_path(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file())
 }
 
+fn lacking(has_etcd: bool, has_go: bool) -> Option<String> {
+    let etcd = (!has_etcd).then_some("etcd: apt-get install etcd-server");
+    let go = (!has_go).then_some("Go 1.26 or newer, which builds Kubernetes' programs");
+    let all: Vec<&str> = etcd.into_iter().chain(go).collect();
+    (!all.is_empty()).then(|| all.join("; "))
+}
+
 fn cache_folder() -> PathBuf {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let cache = || set("XDG_CACHE_HOME").or_else(|| set("HOME").map(|home| home.join(".cache")));
@@ -85,15 +92,11 @@ impl Tools {
         Ok(tools)
     }
 
-    /// The first thing that this machine lacks for [`Tools::ready`], for people. Builds nothing.
+    /// Everything that this machine lacks for [`Tools::ready`], for people. Builds nothing.
     #[must_use]
     pub fn missing() -> Option<String> {
-        if on_path("etcd").is_none() {
-            return Some("etcd: apt-get install etcd-server".to_owned());
-        }
-        let built = cache_folder().join("built").is_file();
-        (!built && on_path("go").is_none())
-            .then(|| "Go 1.26 or newer, which builds Kubernetes' programs".to_owned())
+        let is_built = cache_folder().join("built").is_file();
+        lacking(on_path("etcd").is_some(), is_built || on_path("go").is_some())
     }
 
     fn build(&self, source: &Path, say: &mut dyn FnMut(&str)) -> Result<(), KubernetesError> {
@@ -169,6 +172,13 @@ fn run_go(go: &mut Command, source: &Path, program: &'static str) -> Result<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn machine_without_etcd_and_go_is_told_of_both() {
+        let said = lacking(false, false).unwrap();
+        assert!(said.contains("etcd") && said.contains("Go "), "{said}");
+        assert_eq!(lacking(true, true), None);
+    }
 
     #[test]
     fn every_program_is_a_tool_of_the_module_and_its_version_is_read() {
