@@ -213,6 +213,14 @@ spec:
                     description: Labels a cluster must have.
                     nullable: true
                     type: object
+                  coldStart:
+                    description: What a `fence` service does after its whole cluster was off.
+                    enum:
+                    - askHome
+                    - alone
+                    - ''
+                    nullable: true
+                    type: string
                   disruptionBudget:
                     description: How many copies a change or a drain may take away at a time.
                     nullable: true
@@ -272,6 +280,14 @@ spec:
                           description: Labels a cluster must have.
                           nullable: true
                           type: object
+                        coldStart:
+                          description: What a `fence` service does after its whole cluster was off.
+                          enum:
+                          - askHome
+                          - alone
+                          - ''
+                          nullable: true
+                          type: string
                         disruptionBudget:
                           description: How many copies a change or a drain may take away at a time.
                           nullable: true

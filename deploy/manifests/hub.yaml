@@ -311,6 +311,15 @@ spec:
                     description: Labels a cluster must have.
                     nullable: true
                     type: object
+                  coldStart:
+                    description: What a `fence` service does after its whole cluster
+                      was off.
+                    enum:
+                    - askHome
+                    - alone
+                    - ""
+                    nullable: true
+                    type: string
                   disruptionBudget:
                     description: How many copies a change or a drain may take away
                       at a time.
@@ -378,6 +387,15 @@ spec:
                           description: Labels a cluster must have.
                           nullable: true
                           type: object
+                        coldStart:
+                          description: What a `fence` service does after its whole
+                            cluster was off.
+                          enum:
+                          - askHome
+                          - alone
+                          - ""
+                          nullable: true
+                          type: string
                         disruptionBudget:
                           description: How many copies a change or a drain may take
                             away at a time.

@@ -37,7 +37,16 @@ tests:
     values: 0+60x10
   - series: codeco_cluster_brake_engaged{cluster="edge-1", instance="hub-1"}
     values: 0 0 1x8
+  - series: codeco_replica_runs_twice{app_namespace="shop", app="db", app_replica="main-0", copies="on a and on b", instance="hub-1"}
+    values: _ 1 stale
   alert_rule_test:
+  - eval_time: 5m
+    alertname: CodecoRunsTwice
+    exp_alerts:
+    - exp_labels: {severity: critical, app_namespace: shop, app: db, app_replica: main-0, copies: on a and on b}
+      exp_annotations:
+        summary: Replica db/main-0 may run once only, and has run on a and on b.
+        description: "Check what both have written. Whether it still does, and why: codeco get events"
   - eval_time: 5m
     alertname: CodecoClusterSilent
     exp_alerts:

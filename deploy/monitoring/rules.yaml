@@ -34,6 +34,14 @@ groups:
       summary: No hub has heard the lead of cluster {{ $labels.cluster }} for more than a minute.
       description: >-
         The cluster goes on by itself. Look at its uplink, and at the power of its site.
+  - alert: CodecoRunsTwice
+    expr: max by (app_namespace, app, app_replica, copies) (max_over_time(codeco_replica_runs_twice[15m])) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: Replica {{ $labels.app }}/{{ $labels.app_replica }} may run once only, and has run {{ $labels.copies }}.
+      description: >-
+        Check what both have written. Whether it still does, and why: codeco get events
   - alert: CodecoBrakeEngaged
     expr: max by (cluster) (codeco_cluster_brake_engaged) > 0
     for: 1m

@@ -163,10 +163,7 @@ impl Core for Home {
     }
 
     fn message(from: &Identity, message: ControlMessage) -> Option<HomeInput> {
-        if matches!(
-            message,
-            ControlMessage::Keep { .. } | ControlMessage::Kept { .. } | ControlMessage::Drop { .. }
-        ) {
+        if message.is_about_a_copy() {
             return Some(HomeInput::Copy { from: from.id, message });
         }
         let cluster = from.cluster()?.clone();

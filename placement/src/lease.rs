@@ -11,7 +11,7 @@ use codeco_protocol::units::{BootTime, Micros};
 /// Requests remembered while unanswered.
 const OUTSTANDING_MAX: usize = 16;
 
-/// How leases are counted; the same on all members of a cluster.
+/// How a member counts leases. Members may differ: a node takes the shorter of its own and its lead's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LeaseConfig {
     /// How long a lease lasts (L).
@@ -23,6 +23,16 @@ pub struct LeaseConfig {
 }
 
 impl LeaseConfig {
+    /// The same, stretched to another member's `duration` if that is longer.
+    #[must_use]
+    pub fn at_least(self, duration: Micros) -> Self {
+        if duration <= self.duration {
+            return self;
+        }
+        let margin = Micros(self.margin.0.saturating_mul(duration.0) / self.duration.0.max(1));
+        Self { duration, margin, ..self }
+    }
+
     /// How long after its last answer a lead knows that the node's lease has ended: `L·(1+drift)+margin`.
     #[must_use]
     pub fn wait_out(&self) -> Micros {

@@ -26,6 +26,7 @@ pub mod ledger;
 pub mod mandate;
 pub mod pods;
 pub mod rebalance;
+pub mod rules;
 pub mod score;
 pub mod slot;
 pub mod takeover;

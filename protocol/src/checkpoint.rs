@@ -106,7 +106,7 @@ pub struct Checkpoint {
 }
 
 impl ContainerSpec {
-    fn set(&mut self, name: &str, value: &str) {
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
         match self.env.iter_mut().find(|(known, _)| known == name) {
             Some((_, known)) => value.clone_into(known),
             None => self.env.push((name.to_owned(), value.to_owned())),

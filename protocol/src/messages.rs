@@ -213,6 +213,12 @@ pub enum Leaving {
     Away,
 }
 
+/// A refusal of a bid or an offer that begins so holds for all clusters. Text, so that homes of any version can show it.
+pub const NAME_TAKEN: &str = "this name is taken";
+
+/// The answer in a second line of a bid for a replica whose mandate the bidder has. Homes that do not know it read the first.
+pub const HELD_HERE: &str = "it has a mandate for this replica";
+
 /// Most obstacles told in one bid.
 pub const OBSTACLES_MAX: usize = 512;
 
@@ -536,6 +542,47 @@ pub enum ControlMessage {
         /// What a copy of it has left.
         checkpoint: Checkpoint,
     },
+    /// Lead → home: this cluster has a mandate of yours that you do not ask about.
+    Holds {
+        /// The lead's term.
+        term: Term,
+        /// The right of the home that the lead obeys about it.
+        epoch: Epoch,
+        /// The mandate.
+        mandate: MandateId,
+        /// The replica.
+        replica: ReplicaId,
+    },
+    /// Home → keeper: my journal may be older than your copy.
+    AskCopy {
+        /// The application.
+        app: AppUid,
+    },
+    /// Keeper → home: the answer.
+    CopyIs {
+        /// The application.
+        app: AppUid,
+        /// The keeper's knowledge of it.
+        answer: CopyAnswer,
+    },
+    /// Hub → lead: by an operator's word I speak for this application.
+    TakeOver {
+        /// The application.
+        app: AppUid,
+        /// The hub's right.
+        epoch: Epoch,
+    },
+}
+
+/// A keeper's knowledge of an application.
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
+pub enum CopyAnswer {
+    /// It keeps no copy for the home that asks.
+    Unknown,
+    /// The records that it was given last.
+    Kept(Opaque),
+    /// The home of that epoch has had the copy dropped.
+    Deleted(Epoch),
 }
 
 /// Messages from one member to another, in order.
@@ -557,6 +604,25 @@ pub enum Addressee {
 }
 
 impl ControlMessage {
+    /// Members of the version before cannot read it, so it shares no letter with messages that they can.
+    #[must_use]
+    pub fn is_recent(&self) -> bool {
+        matches!(
+            self,
+            Self::Holds { .. } | Self::AskCopy { .. } | Self::CopyIs { .. } | Self::TakeOver { .. }
+        )
+    }
+
+    /// It passes between a home and a keeper, which may be any member.
+    #[must_use]
+    pub fn is_about_a_copy(&self) -> bool {
+        use ControlMessage as M;
+        matches!(
+            self,
+            M::Keep { .. } | M::Kept { .. } | M::Drop { .. } | M::AskCopy { .. } | M::CopyIs { .. }
+        )
+    }
+
     /// Which actor it is for.
     #[must_use]
     pub fn addressee(&self) -> Addressee {
@@ -580,6 +646,7 @@ impl ControlMessage {
             | M::Recall { .. }
             | M::Election(_)
             | M::Watched { .. }
+            | M::TakeOver { .. }
             | M::Left { .. } => Addressee::Lead,
             M::Bid { .. }
             | M::Accepted { .. }
@@ -590,6 +657,9 @@ impl ControlMessage {
             | M::Keep { .. }
             | M::Kept { .. }
             | M::Drop { .. }
+            | M::Holds { .. }
+            | M::AskCopy { .. }
+            | M::CopyIs { .. }
             | M::HandedBack { .. } => Addressee::Home,
         }
     }

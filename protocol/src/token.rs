@@ -9,6 +9,10 @@ use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::MemberId;
+use crate::units::WallTime;
+
+/// Numbers that must be above those which a lost or restored disk has forgotten count from here: 1 January 2026.
+pub const ORIGIN: WallTime = WallTime(1_767_225_600_000);
 
 /// The right to speak for an application: grows when its home moves.
 #[derive(
@@ -19,6 +23,20 @@ pub struct Epoch {
     pub number: u64,
     /// The home that holds it; breaks ties.
     pub owner: MemberId,
+}
+
+impl Epoch {
+    /// The first epoch of an application: above those of earlier applications of its name, as far as clocks agree.
+    #[must_use]
+    pub fn first(created: WallTime, owner: MemberId) -> Self {
+        Self { number: created.0.saturating_sub(ORIGIN.0).max(1), owner }
+    }
+
+    /// Its number began with a clock's, not with 1: no application is adopted so often.
+    #[must_use]
+    pub fn is_dated(self) -> bool {
+        self.number > 1_000_000
+    }
 }
 
 /// The right to decide inside a cluster: grows with every lead that takes office.
@@ -38,6 +56,12 @@ impl Term {
     /// The highest number above which a lead rises because somebody merely says it, so that there is always room for a
     /// lead that was elected. Whoever has obeyed a higher one is given no lease: better one node without than all.
     pub const HEARSAY_MAX: u64 = 1 << 61;
+
+    /// A number above the terms that were begun before `now`, as long as elections take more than a second on average.
+    #[must_use]
+    pub fn number_at(now: WallTime) -> u64 {
+        now.0.saturating_sub(ORIGIN.0) / 1_000
+    }
 
     /// The lowest term of `owner` that is above `self`.
     #[must_use]

@@ -129,6 +129,25 @@ pub struct WorkloadSpec {
     pub lost_after: Option<Micros>,
 }
 
+/// `coldStart: alone` as a variable of the containers: so members of every version store it and hand it on.
+const STARTS_ALONE: (&str, &str) = ("CODECO_COLD_START", "alone");
+
+impl WorkloadSpec {
+    /// Lets its cluster start it after a cold start without asking the home.
+    pub fn start_alone(&mut self) {
+        let (name, value) = STARTS_ALONE;
+        self.containers.iter_mut().for_each(|container| container.set(name, value));
+    }
+
+    /// After a cold start of its cluster it waits for its home.
+    #[must_use]
+    pub fn asks_after_cold_start(&self) -> bool {
+        let mut variables = self.containers.iter().flat_map(|container| &container.env);
+        self.partition == PartitionPolicy::Fence
+            && !variables.any(|(name, value)| (name.as_str(), value.as_str()) == STARTS_ALONE)
+    }
+}
+
 impl fmt::Debug for WorkloadSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {

@@ -6,9 +6,10 @@ use codeco_protocol::demands::Demands;
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
 use codeco_protocol::messages::{AppContext, Profile};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, WallTime};
+use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 use codeco_protocol::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, RestartPolicy, WorkloadSpec};
 
+use crate::chores::Chore;
 use crate::invariant::Violation;
 use crate::queue::Event;
 use crate::world::World;
@@ -36,10 +37,13 @@ impl World {
             _ => {}
         }
         let now = self.read_clock(self.home_machine());
-        let name = AppName::new(NAMES[self.rng.usize(0..NAMES.len())])
+        // With fewer names more requests change what runs.
+        let names = if self.chores.kind.is_some() { 2 } else { NAMES.len() };
+        let name = AppName::new(NAMES[self.rng.usize(0..names)])
             .unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"));
         let namespace =
             Namespace::new("default").unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"));
+        let wall = self.wall();
         let kind = self.rng.u8(0..8);
         let fresh = self.new_app(&namespace, &name);
         let Some(home) = &mut self.home.home else { return Ok(()) };
@@ -57,6 +61,16 @@ impl World {
                 self.log.line(self.now, format_args!("user deletes {name}"));
                 return self.carry_home_or_crash(out);
             }
+            (Some(mut spec), 3..) if self.chores.kind == Some(Chore::ChangedPolicy) => {
+                self.counts.policy_changes += 1;
+                for service in &mut spec.services {
+                    service.spec.partition = match service.spec.partition {
+                        PartitionPolicy::Fence => PartitionPolicy::Autonomous,
+                        PartitionPolicy::Autonomous => PartitionPolicy::Fence,
+                    };
+                }
+                spec
+            }
             (Some(mut spec), 2..=4) => {
                 self.counts.scaled += 1;
                 let at = self.rng.usize(0..spec.services.len());
@@ -71,7 +85,7 @@ impl World {
                 spec
             }
         };
-        let applied = home.apply(now, WallTime(self.now / 1_000), spec, &mut out);
+        let applied = home.apply(now, wall, spec, &mut out);
         self.log.line(self.now, format_args!("user applies {name}: {applied:?}"));
         self.carry_home_or_crash(out)
     }

@@ -141,4 +141,18 @@ counts! {
     replays: "messages replayed to a copy",
     /// Recoveries compared with the snapshot's.
     recoveries: "recoveries compared",
+    /// Disks started on a second machine.
+    copied_disks: "copied disks",
+    /// Nodes restarted with another lease.
+    lease_changes: "lease changes",
+    /// Services changed between `autonomous` and `fence`.
+    policy_changes: "policy changes",
+    /// Sites declared lost, and switched on again.
+    lost_sites: "lost sites",
+    /// Sites put back to a snapshot.
+    restored_sites: "restored sites",
+    /// Homes put back to a backup.
+    restored_homes: "restored homes",
+    /// Applications given to a second home.
+    second_homes: "second homes",
 }

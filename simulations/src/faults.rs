@@ -45,10 +45,11 @@ impl World {
     }
 
     /// The machine goes down with all that runs on it. Its clock begins anew.
-    fn reboot(&mut self, node: usize) -> Result<(), Violation> {
+    pub(crate) fn reboot(&mut self, node: usize) -> Result<(), Violation> {
         self.counts.reboots += 1;
         self.log.line(self.now, format_args!("{:?} reboots", self.nodes[node].config.id));
         self.nodes[node].runtime.reboot();
+        self.queue.drop_stops_on(node);
         self.nodes[node].boot += 1;
         self.crash_agent(node)?;
         self.crash_elector(node)?;

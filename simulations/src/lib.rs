@@ -9,6 +9,7 @@
 
 mod apps;
 mod carry;
+mod chores;
 pub mod churn;
 mod clock;
 mod counts;
@@ -25,6 +26,7 @@ pub mod mixed;
 mod moves;
 mod network;
 mod oracle;
+mod peer;
 pub mod policies;
 mod queue;
 pub mod reassignment;
@@ -38,6 +40,7 @@ pub mod traces;
 mod wheel;
 mod world;
 
+pub use chores::Chore;
 pub use counts::Counts;
 pub use invariant::{Invariant, Violation};
 pub use memory::peak_megabytes;

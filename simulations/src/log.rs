@@ -74,6 +74,9 @@ impl fmt::Display for Brief<'_> {
                 write!(f, "LeaseGrant {:x} {term}", nonce & 0xffff)?;
                 revoke.iter().try_for_each(|(replica, token)| write!(f, " revokes {replica} {token}"))
             }
+            M::Holds { .. } | M::AskCopy { .. } | M::CopyIs { .. } | M::TakeOver { .. } => {
+                write!(f, "{:?}", self.0)
+            }
             M::Fence { term } => write!(f, "Fence {term}"),
             M::Report { term, facts, held, told: _ } => {
                 write!(f, "Report {term} life {:?} holds", facts.incarnation)?;

@@ -11,7 +11,9 @@ use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{AppUid, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{ControlMessage, RunPhase};
 use codeco_protocol::token::{MandateId, Token};
+use codeco_protocol::workload::{PartitionPolicy, Workload};
 
+use crate::chores::Chore;
 use crate::hosts::NodeHost;
 use crate::invariant::{Invariant, Violation, check};
 use crate::world::World;
@@ -22,7 +24,11 @@ pub(crate) struct Oracle {
     recalled: BTreeSet<(ReplicaId, MandateId)>,
     /// Those asked back because nobody wanted the replica then.
     unwanted: BTreeSet<(ReplicaId, MandateId)>,
-    returned: BTreeMap<ReplicaId, MandateId>,
+    /// Each by itself: that of a lost cluster may come back after later ones.
+    returned: BTreeSet<(ReplicaId, MandateId)>,
+    /// Mandates of clusters that were declared lost, and with them what their copies had left.
+    lost: BTreeSet<(ReplicaId, MandateId)>,
+    newest: BTreeMap<ReplicaId, MandateId>,
     given_up: BTreeMap<ReplicaId, MandateId>,
     generations: BTreeMap<(AppUid, ServiceName), u64>,
     deleting: BTreeSet<AppUid>,
@@ -61,6 +67,9 @@ impl Oracle {
                     let budget = (service.replicas, service.max_unavailable);
                     self.wanted.insert((*app, service.name.clone()), budget);
                 }
+                // A replica that its owner has scaled away is a new one if it is wanted again.
+                let taken_away = std::mem::take(&mut self.taken_away);
+                self.taken_away = taken_away.into_iter().filter(|replica| self.wants(replica)).collect();
             }
             HomeRecord::Deleting { app } => {
                 self.deleting.insert(*app);
@@ -74,10 +83,39 @@ impl Oracle {
                     self.unwanted.insert((replica.clone(), *mandate));
                 }
             }
+            HomeRecord::Mandated { replica, mandate, .. } => {
+                self.newest.insert(replica.clone(), *mandate);
+            }
+            HomeRecord::Reconciled { replica, keep } => {
+                let dropped = self
+                    .newest
+                    .get(replica)
+                    .filter(|newest| *newest != keep)
+                    .map(|id| (replica.clone(), *id));
+                self.recalled.extend(dropped.clone());
+                self.unwanted.extend(dropped);
+            }
+            HomeRecord::Lost { replica, mandate, .. } => {
+                self.lost.insert((replica.clone(), *mandate));
+                self.recalled.insert((replica.clone(), *mandate));
+                self.unwanted.insert((replica.clone(), *mandate));
+            }
             HomeRecord::HandedBack { replica, mandate } => {
-                self.returned.insert(replica.clone(), *mandate);
+                self.returned.insert((replica.clone(), *mandate));
+                // A snapshot may bring its copy back.
+                self.unwanted.insert((replica.clone(), *mandate));
             }
             _ => {}
+        }
+    }
+
+    /// A home without keepers goes by the budgets of its backup (docs/restore.md).
+    pub(crate) fn take_budgets_from(&mut self, backup: &[HomeRecord]) {
+        for record in backup {
+            let HomeRecord::Applied { app, spec, .. } = record else { continue };
+            for service in &spec.services {
+                self.wanted.insert((*app, service.name.clone()), (service.replicas, service.max_unavailable));
+            }
         }
     }
 
@@ -122,7 +160,8 @@ impl Oracle {
 
     /// A lead sends somebody the specification of a copy, with what it knows to be left.
     pub(crate) fn committed(&mut self, replica: &ReplicaId, token: Token) {
-        let taken = self.taken.get(replica).copied();
+        let taken =
+            self.taken.get(replica).copied().filter(|by| !self.lost.contains(&(replica.clone(), by.mandate)));
         self.heard.entry((replica.clone(), token)).or_insert(taken);
     }
 
@@ -160,7 +199,7 @@ impl Oracle {
     }
 
     fn is_returned(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
-        self.returned.get(replica).is_some_and(|back| *back >= mandate)
+        self.returned.contains(&(replica.clone(), mandate))
     }
 
     /// Whether something newer than the promise of `token` was decided: by the home, or by the lead that gave it up.
@@ -185,6 +224,14 @@ fn fenced_copies<'a>(host: &'a NodeHost, replica: &'a ReplicaId) -> impl Iterato
         .map(|process| process.workload.token)
 }
 
+/// Copies are counted by name. One that needs no lease counts where its lead has turned it into the `fenced` one.
+fn excludes(fenced: &Workload, other: &Workload) -> bool {
+    let name = |run: &Workload| (run.spec.app.clone(), run.replica.service.clone(), run.replica.index);
+    let mandate = |run: &Workload| (run.replica.app, run.token.mandate);
+    let turned = mandate(fenced) == mandate(other) && other.spec.generation < fenced.spec.generation;
+    (turned || other.spec.partition == PartitionPolicy::Fence) && name(fenced) == name(other)
+}
+
 impl World {
     /// A process has begun to run: I2, and nothing that went back.
     pub(crate) fn check_started(
@@ -193,16 +240,28 @@ impl World {
         replica: &ReplicaId,
         token: Token,
     ) -> Result<(), Violation> {
-        let fenced = fenced_copies(&self.nodes[node], replica).any(|t| t == token);
-        if !fenced {
+        let mut here =
+            self.nodes[node].runtime.processes().filter(|process| process.is_fenced()).map(|p| &p.workload);
+        let Some(started) = here.find(|run| run.replica == *replica && run.token == token) else {
+            return Ok(());
+        };
+        let running = self.nodes.iter().flat_map(|host| {
+            host.runtime
+                .processes()
+                .filter(|process| process.runs())
+                .map(|p| (Some(host.config.id), &p.workload))
+        });
+        let originals =
+            self.chores.originals.iter().filter(|(_, end)| self.now < *end).map(|(run, _)| (None, run));
+        let copies = running.chain(originals).filter(|(_, run)| excludes(started, run));
+        let copies: Vec<(Option<MemberId>, String)> =
+            copies.map(|(at, run)| (at, run.token.to_string())).collect();
+        check(copies.len() == 1, Invariant::Single, || {
+            format!("{replica} of {} runs at {copies:?}", started.spec.app)
+        })?;
+        if self.chores.home_is_alone {
             return Ok(());
         }
-        let copies: Vec<(MemberId, Token)> = self
-            .nodes
-            .iter()
-            .flat_map(|host| fenced_copies(host, replica).map(|token| (host.config.id, token)))
-            .collect();
-        check(copies.len() == 1, Invariant::Single, || format!("{replica} runs at {copies:?}"))?;
         check(!self.oracle.is_returned(replica, token.mandate), Invariant::Returned, || {
             format!("{replica} {token} starts on {:?}", self.nodes[node].config.id)
         })?;
@@ -219,7 +278,11 @@ impl World {
         let LedgerRecord::Committed { replica, token, spec } = record else { return Ok(()) };
         let known = self.oracle.promised.insert((replica.clone(), *token), spec.generation);
         // A node that lost its journal writes down again what it still runs; only new promises count.
-        let is_new = known.is_none();
+        // A site from a snapshot runs what needs no lease until its home has heard of that.
+        let may_return = self.chores.home_is_alone
+            || (self.chores.kind == Some(Chore::SiteSnapshot)
+                && spec.partition == PartitionPolicy::Autonomous);
+        let is_new = known.is_none() && !may_return;
         check(!is_new || !self.oracle.removed.contains(&replica.app), Invariant::Deleted, || {
             format!("{:?} promises {replica} {token}", self.nodes[node].config.id)
         })?;

@@ -82,6 +82,7 @@ pub(crate) enum Event {
         node: usize,
     },
     Fault,
+    Chore,
     Heal {
         from: usize,
         to: usize,
@@ -92,17 +93,29 @@ pub(crate) enum Event {
 
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    events: BTreeMap<(u64, u64), Event>,
+    /// Boxed, because a message is large and the tree moves its values.
+    events: BTreeMap<(u64, u64), Box<Event>>,
     made: u64,
 }
 
 impl Queue {
     pub(crate) fn push(&mut self, at: u64, event: Event) {
         self.made += 1;
-        self.events.insert((at, self.made), event);
+        self.events.insert((at, self.made), Box::new(event));
+    }
+
+    pub(crate) fn drop_messages_of(&mut self, member: MemberId) {
+        self.events.retain(
+            |_, event| !matches!(&**event, Event::Deliver { from, to, .. } if [*from, *to].contains(&member)),
+        );
+    }
+
+    pub(crate) fn drop_stops_on(&mut self, machine: usize) {
+        self.events
+            .retain(|_, event| !matches!(&**event, Event::ProcessStops { node, .. } if *node == machine));
     }
 
     pub(crate) fn pop(&mut self) -> Option<(u64, Event)> {
-        self.events.pop_first().map(|((at, _), event)| (at, event))
+        self.events.pop_first().map(|((at, _), event)| (at, *event))
     }
 }

@@ -144,6 +144,8 @@ impl World {
         let now = self.read_clock(node);
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
+        // Elections take no time here, so terms count in a finer unit than on a real machine.
+        self.electors[node].config.first_term = self.now / 10_000;
         let host = &mut self.electors[node];
         host.config.first_nonce = first_nonce;
         let restored = Elector::recover(host.config.clone(), &host.disk, fresh, now);
@@ -201,13 +203,14 @@ impl World {
         if self.home.home.is_some() {
             return Ok(());
         }
+        self.home.config.first_revision = self.now << 16;
         let home = Home::recover(self.home.config.clone(), &self.home.disk);
         for ((replica, mandate), term) in &self.home.told {
             let there = home.apps().any(|(uid, app)| {
                 let key = (replica.service.clone(), replica.index);
-                let held = app.replicas.get(&key).and_then(|r| r.mandate.as_ref());
-                uid == replica.app
-                    && held.is_some_and(|m| m.id == *mandate && m.rule.offered_to >= Some(*term))
+                let mut held =
+                    app.replicas.get(&key).into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
+                uid == replica.app && held.any(|m| m.id == *mandate && m.rule.offered_to >= Some(*term))
             });
             check(there, Invariant::Durable, || {
                 format!("home offered {replica} mandate {} to {term}; after a restart: {home:?}", mandate.0)

@@ -2,6 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::chores::Chore;
 use crate::counts::Counts;
 use crate::invariant::{Invariant, Violation};
 use crate::log::fold;
@@ -11,6 +12,8 @@ use crate::world::World;
 /// Span within which everything must have converged once faults have stopped. Messages on their way, processes that
 /// come back, waiting out, and pauses after a refusal add up to less.
 const CONVERGES_WITHIN: u64 = 60_000_000;
+/// A home that has lost a part of its past for good need not converge: it is watched for second copies for so long.
+const ALONE_FOR: u64 = 25_000_000;
 /// Time between looks.
 const LOOK: u64 = 500_000;
 /// How often in a row everything must be as it should.
@@ -45,6 +48,7 @@ pub struct Failure {
 /// [`Failure`] with the invariant that was broken and the last events.
 pub fn run(seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
     let mut world = World::new(seed, trace);
+    world.prepare_chore(Chore::of(seed));
     let played = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
     let violation = match played {
         Ok(Ok(converged_after_us)) => {
@@ -58,7 +62,7 @@ pub fn run(seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
 }
 
 fn play(world: &mut World) -> Result<u64, Violation> {
-    let faults_end = world.rng.u64(8_000_000..30_000_000);
+    let mut faults_end = world.rng.u64(8_000_000..30_000_000);
     world.begin(faults_end);
     let mut settled = 0;
     while let Some((at, event)) = world.queue.pop() {
@@ -68,7 +72,10 @@ fn play(world: &mut World) -> Result<u64, Violation> {
         if !inspect {
             continue;
         }
-        match world.unsettled() {
+        if world.chores.home_is_alone && at > faults_end + ALONE_FOR {
+            return Ok(0);
+        }
+        match world.unsettled().or_else(|| world.homes_unsettled()) {
             None => settled += 1,
             Some(what) if at > faults_end + CONVERGES_WITHIN => {
                 return Err(Violation::of(Invariant::Converges, what));
@@ -77,7 +84,10 @@ fn play(world: &mut World) -> Result<u64, Violation> {
         }
         if settled == LOOKS {
             world.compare_snapshots()?;
-            return Ok(at - faults_end);
+            if !world.chore_at_rest()? {
+                return Ok(at - faults_end);
+            }
+            (faults_end, settled) = (at, 0);
         }
         world.after(LOOK, Event::Inspect);
     }

@@ -40,7 +40,10 @@ pub fn run_seeds(seeds: Range<u64>, threads: usize) -> Result<Batch, Box<Failure
             mine
         };
         let workers: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(worker)).collect();
-        workers.into_iter().flat_map(|worker| worker.join().unwrap_or_default()).collect()
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
     });
     results.sort_by_key(|(seed, _)| *seed);
     let mut batch = Batch { counts: Counts::default(), digest: 0, slowest: (0, 0) };

@@ -16,6 +16,7 @@ use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu};
 
 use crate::apps::Users;
+use crate::chores::Chores;
 use crate::clock::Clock;
 use crate::counts::Counts;
 use crate::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member};
@@ -23,6 +24,7 @@ use crate::invariant::Violation;
 use crate::log::EventLog;
 use crate::network::Network;
 use crate::oracle::Oracle;
+use crate::peer::Peer;
 use crate::queue::{Event, Queue};
 use crate::runtime::{Runtime, State};
 
@@ -47,7 +49,9 @@ pub(crate) struct World {
     /// Whether faults still happen.
     pub(crate) stormy: bool,
     pub(crate) disk_losses_left: u32,
-    machines: BTreeMap<MemberId, usize>,
+    pub(crate) chores: Chores,
+    pub(crate) peer: Option<Peer>,
+    pub(crate) machines: BTreeMap<MemberId, usize>,
 }
 
 impl World {
@@ -105,6 +109,8 @@ impl World {
             stormy: true,
             disk_losses_left: 2,
             machines,
+            chores: Chores::default(),
+            peer: None,
         }
     }
 
@@ -139,13 +145,16 @@ impl World {
 
     /// Hands a message to the network.
     pub(crate) fn send(&mut self, from: usize, to: MemberId, message: &ControlMessage) {
+        self.send_as(self.member_of(from), from, to, message);
+    }
+
+    pub(crate) fn send_as(&mut self, sender: MemberId, from: usize, to: MemberId, message: &ControlMessage) {
         let Some(&machine) = self.machines.get(&to) else { return };
         let fate = self.network.fate(from, machine, &mut self.rng);
         self.counts.cut += u64::from(fate.cut);
         self.counts.delayed += u64::from(fate.held_up);
         self.counts.lost += u64::from(fate.arrivals.is_empty() && !fate.cut);
         self.counts.repeated += fate.arrivals.len().saturating_sub(1) as u64;
-        let sender = self.member_of(from);
         for span in fate.arrivals {
             self.after(span, Event::Deliver { from: sender, to, message: message.clone() });
         }
@@ -202,6 +211,7 @@ impl World {
             }
             Event::User => self.user(),
             Event::ReleaseBrake { node } => self.release_brake(node),
+            Event::Chore => self.chore(),
             Event::Fault => self.fault(),
             Event::Heal { from, to } => {
                 self.network.heal(from, to);
@@ -225,9 +235,15 @@ impl World {
             }
             Addressee::Home if machine == self.home_machine() => {
                 let sender = self.machines.get(&from).and_then(|machine| self.nodes.get(*machine));
-                let Some(cluster) = sender.map(|node| node.cluster) else { return Ok(()) };
-                let cluster = self.clusters[cluster].name.clone();
-                self.feed_home(HomeInput::Message { from, cluster, message })
+                let input = match sender.map(|node| self.clusters[node.cluster].name.clone()) {
+                    Some(cluster) => HomeInput::Message { from, cluster, message },
+                    None => HomeInput::Copy { from, message },
+                };
+                if to == self.home.config.id {
+                    return self.feed_home(input);
+                }
+                self.feed_peer(input);
+                Ok(())
             }
             Addressee::Ledger | Addressee::Lead | Addressee::Home => Ok(()),
         }
@@ -250,7 +266,7 @@ impl World {
         process.state = State::Running;
         self.log.line(self.now, format_args!("{:?} runs {replica} {token}", self.nodes[node].config.id));
         self.check_started(node, &replica, token)?;
-        if let Some(told) = told {
+        if let Some(told) = told.filter(|_| !self.chores.went_back) {
             self.counts.handed_over += u64::from(told.as_ref().is_some_and(|told| told.fresh));
             self.oracle.told(&replica, token, told.as_ref())?;
         }
@@ -393,7 +409,8 @@ impl World {
             reachable: now - sent < SUMMARY_AGE_MAX,
             ..facts.clone()
         });
-        let list = list.collect();
+        let list: Vec<_> = list.collect();
+        self.gossip_with_peer(&list)?;
         self.feed_home(HomeInput::Clusters(list))
     }
 }

@@ -8,5 +8,6 @@
 mod fleet;
 mod golden;
 mod membership;
+mod rules;
 mod schedules;
 mod usecases;

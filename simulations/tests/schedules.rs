@@ -8,6 +8,14 @@ fn schedules_of_a_hundred_seeds_break_no_invariant_and_meet_every_fault() {
     assert_eq!(batch.counts.missing(), Vec::<&str>::new(), "nothing is proven about what never happened");
 }
 
+/// Each of them has shown a fault that is rarer than one in a thousand.
+#[test]
+fn schedules_with_rare_meetings_of_chores_and_faults_break_no_invariant() {
+    for seed in [6_005_844, 6_013_783, 7_003_538, 7_024_944, 7_026_933, 7_028_386, 7_031_888, 8_001_250] {
+        run(seed, false).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
 #[test]
 fn schedules_of_the_same_seeds_are_the_same_whatever_the_number_of_threads() {
     let alone = run_seeds(200..204, 1).unwrap_or_else(|failure| panic!("{failure}"));

@@ -34,7 +34,7 @@ pub use manifest::{FENCED, app};
 pub use needs::{CONTAINERS, FAKETIME, KUBERNETES, NETWORKS, PROMETHEUS};
 pub use pace::Lease;
 pub use pods::{PodEvent, PodLog};
-pub use process_table::{WorkloadProcess, is_alive, is_stopped, mentioning, workloads};
+pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, mentioning, workloads};
 pub use real_node::{Containers, IMAGE, RealNode};
 pub use story::{Story, host, never};
 pub use trouble::Trouble;

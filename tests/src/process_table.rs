@@ -95,7 +95,7 @@ pub fn mentioning(text: &str) -> Vec<(u32, String)> {
 }
 
 /// Processes that a process has started, and not those that they have started.
-pub(crate) fn children(parent: u32) -> impl Iterator<Item = u32> {
+pub fn children(parent: u32) -> impl Iterator<Item = u32> {
     let parent_of = |pid: u32| {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         // The name in parentheses may itself hold spaces and parentheses; the parent is the second field after it.

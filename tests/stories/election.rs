@@ -168,7 +168,9 @@ fn minority_leads_nobody_and_runs_nothing_that_needs_a_lease_until_it_is_a_major
 
 fn cold_boot_without_hub_runs_what_is_autonomous_on_one_node_and_the_rest_with_a_majority() {
     let mut fleet = fleet(3, Lease::Ends);
-    apply(&fleet, "alpha", 3, 3);
+    let alone =
+        app("alpha", 3, 3).replace("partitionPolicy: fence", "partitionPolicy: fence, coldStart: alone");
+    fleet.codeco(&["apply", "-f", &fleet.write_manifest("alpha", &alone).unwrap()]).unwrap();
     fleet.settle(&[("alpha".to_owned(), 6)]).unwrap();
     let books = Books::read(fleet.state()).unwrap();
     let held = |node: &str, fenced: bool| -> BTreeSet<String> {

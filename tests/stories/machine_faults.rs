@@ -229,6 +229,7 @@ fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_n
     let began = Instant::now();
     let own = scene.here[0].guard.clone();
     let mut paused: Vec<u32> = std::iter::once(scene.agent()).chain(scene.guards()).collect();
+    paused.extend(scene.guards().into_iter().flat_map(codeco_tests::children));
     paused.iter().for_each(|pid| signal(*pid, Signal::STOP));
     // Scripts go on from one nap to the next while they are being stopped.
     loop {

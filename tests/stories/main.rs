@@ -28,6 +28,7 @@ mod looking;
 mod machine_faults;
 mod monitoring;
 mod netlab;
+mod once;
 mod partition;
 mod rebalance;
 mod relay;
@@ -73,6 +74,9 @@ fn main() -> ExitCode {
             rollout::STORIES,
             looking::STORIES,
             hubless::STORIES,
+            once::disks::STORIES,
+            once::in_force::STORIES,
+            once::names::STORIES,
             monitoring::STORIES,
             energy::STORIES,
             leaving::STORIES,

@@ -1,5 +1,6 @@
 //! Hub, lead, all processes at once are killed with SIGKILL. Each comes back to the same state, and nothing is started
 //! again that need not be.
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_tests::{Books, FENCED, Fleet, Lease, Shape, Watch, app, never};
@@ -117,11 +118,19 @@ fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
     kill_all_members(&mut fleet);
     fleet.kill_guards().unwrap();
     let after = come_back(&mut fleet);
-    assert_eq!(
-        State { pids: before.pids.clone(), ..after.clone() },
-        before,
-        "after all were killed, and the guards"
-    );
+    assert_eq!((&after.apps, after.replicas.len()), (&before.apps, before.replicas.len()));
+    let numbers = |token: &str| token.split('.').map(|part| part.parse().unwrap()).collect::<Vec<u64>>();
+    for (replica, (cluster, node, mandate, token)) in &after.replicas {
+        let was = &before.replicas[replica];
+        assert_eq!(
+            (cluster, node, mandate),
+            (&was.0, &was.1, &was.2),
+            "{replica} after the guards were killed too"
+        );
+        // Its node cannot tell this from a copied disk.
+        let order = if replica.contains(FENCED) { Ordering::Greater } else { Ordering::Equal };
+        assert_eq!(numbers(token).cmp(&numbers(&was.3)), order, "{replica}");
+    }
     for (replica, pid) in &after.pids {
         assert_ne!(before.pids.get(replica), Some(pid), "{replica} died with its guard");
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::home::{ClusterFacts, Others};
+use codeco_placement::home::{Claim, ClusterFacts, Others};
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::gossip::{Liveness, View, Views};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
@@ -106,7 +106,7 @@ pub fn keepers_of<'a>(
     found.into_iter().map(|(_, id)| id).collect()
 }
 
-/// The other members, as far as the adoption of applications goes.
+/// The other members, and their applications.
 #[must_use]
 pub fn others(commons: &Commons) -> Others {
     let forgotten = commons.forgotten();
@@ -123,8 +123,19 @@ pub fn others_of(own: &Identity, views: &Views, forgotten: BTreeSet<MemberId>, r
             continue;
         }
         others.alive.insert(id);
+        others.hubs.extend(view.identity.is_hub().then_some(id));
         for app in view.apps() {
             others.keep.entry(app.uid).or_default().push((id, app.epoch));
+            if app.epoch.owner == id {
+                let (namespace, name) = (app.namespace.clone(), app.name.clone());
+                others.claims.push(Claim {
+                    namespace,
+                    name,
+                    uid: app.uid,
+                    epoch: app.epoch,
+                    deleting: app.deleting,
+                });
+            }
         }
     }
     others.alive.insert(own.id);

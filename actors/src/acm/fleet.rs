@@ -129,6 +129,8 @@ pub trait Fleet: Send + Sync + 'static {
     ) -> Result<RebalanceView, ApiError>;
     /// Has a node vote alone in its cluster: the majority of the voters is lost for good.
     async fn replace_electorate(&self, cluster: ClusterName, with: NodeName) -> Result<(), ApiError>;
+    /// Makes this hub the home of an application whose home will not return.
+    async fn take_over(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError>;
     /// Asks for an application's end.
     async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError>;
     /// Replicas.

@@ -33,6 +33,7 @@ fn restore_home(state: &Path, member: &Arc<Member>, seed: u64) -> Restore<Home> 
     let path = state.join("home.journal");
     let mut home_config = HomeConfig::new(member.commons.own.id, seed);
     home_config.first_revision = wall_now().0 << 16;
+    home_config.remembers_clusters = member.commons.own.is_hub();
     Arc::new(move || {
         let (path, home_config) = (path.clone(), home_config.clone());
         async move {
@@ -97,6 +98,7 @@ impl Effects<Home> for HomeEffects {
     fn observe(&self, home: &Home) {
         self.member.readiness.met("home");
         self.spread(home);
+        self.member.doubles.look(&self.member, home);
     }
 }
 
@@ -168,7 +170,7 @@ impl HomeEffects {
                 object: name.to_string(),
                 message: format!(
                     "its home has been silent for adoptAfter, but a service of app {uid} is fenced: nobody else may speak \
-                     for it, and it stays as it is until its home is back"
+                     for it, and it stays as it is until its home is back, or `codeco take-over`"
                 ),
             },
             HomeNote::EndWaits(uid, name, members) => Note {
@@ -192,6 +194,25 @@ impl HomeEffects {
                     epoch.owner, epoch.number
                 ),
             },
+            HomeNote::GaveWay(uid, rival) => {
+                let (home, theirs) = (rival.epoch.owner, rival.uid);
+                let message =
+                    format!("app {uid} is deleted: home {home} has taken its name earlier, for app {theirs}");
+                Note { kind: Warning, ..app("NameTaken", rival.name.to_string(), message) }
+            }
+            HomeNote::CaughtUp(uid, name) => {
+                let message = format!(
+                    "the journal was older than what others know of app {uid}, as after a restore: theirs counts"
+                );
+                Note { kind: Warning, ..app("JournalBehind", name.to_string(), message) }
+            }
+            HomeNote::TookOver(uid, name, before) => {
+                let message = format!(
+                    "by an operator's word this hub speaks for app {uid} in place of {}",
+                    before.owner
+                );
+                Note { kind: Warning, ..app("AppTakenOver", name.to_string(), message) }
+            }
             HomeNote::BrakeEngaged(missing) => Note {
                 kind: Warning,
                 reason: "BrakeEngaged",

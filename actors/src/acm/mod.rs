@@ -22,6 +22,7 @@ pub mod answers;
 pub mod api;
 pub mod apps;
 pub mod clusters;
+pub mod doubles;
 pub mod fleet;
 pub mod home;
 pub mod metrics;

@@ -82,6 +82,8 @@ pub struct Member {
     pub events: EventLog,
     /// What was decided.
     pub decisions: DecisionLog,
+    /// Replicas that it sees run twice.
+    pub doubles: crate::acm::doubles::Doubles,
     /// Its actors.
     pub actors: Introspection,
     /// Whether it is ready.
@@ -180,6 +182,7 @@ impl Member {
             commons,
             events,
             decisions,
+            doubles: Default::default(),
             actors,
             readiness,
             fact: Mutex::new(fact),

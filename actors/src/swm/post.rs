@@ -146,7 +146,8 @@ impl Post {
             });
             return;
         }
-        for piece in cut(messages) {
+        let (recent, others) = messages.into_iter().partition(ControlMessage::is_recent);
+        for piece in cut(recent).into_iter().chain(cut(others)) {
             if self.in_flight.fetch_add(1, Ordering::AcqRel) >= IN_FLIGHT_MAX {
                 self.in_flight.fetch_sub(1, Ordering::AcqRel);
                 self.counters.lost.fetch_add(1, Ordering::Relaxed);
@@ -196,6 +197,10 @@ impl Post {
                 Vec::new()
             }
         };
+        let (recent, answers): (Vec<_>, _) = answers.into_iter().partition(ControlMessage::is_recent);
+        if !recent.is_empty() {
+            self.send(from.id, recent);
+        }
         // Answers past the size of a letter are left out; the cores ask again.
         let first = cut(answers).into_iter().next().unwrap_or_default();
         wire::encode(&ControlBatch { messages: first }).unwrap_or_default()
@@ -248,13 +253,11 @@ pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message
             ControlMessage::Offer { epoch, .. } | ControlMessage::Recall { epoch, .. } => {
                 epoch.owner == from.id
             }
+            ControlMessage::TakeOver { .. } => from.is_hub(),
             ControlMessage::BidRequest { .. } | ControlMessage::Watched { .. } => true,
             _ => same_cluster,
         },
-        Addressee::Home => match message {
-            ControlMessage::Keep { .. } | ControlMessage::Kept { .. } | ControlMessage::Drop { .. } => true,
-            _ => from.cluster().is_some(),
-        },
+        Addressee::Home => message.is_about_a_copy() || from.cluster().is_some(),
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod tls;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ pub(crate) struct Client {
 struct Place {
     agent: Agent,
     server: String,
+    /// Grows before any byte of a request leaves.
+    writes: Arc<AtomicUsize>,
 }
 
 impl Client {
@@ -84,9 +87,11 @@ impl Client {
                 .timeout_connect(Some(CONNECT_MAX))
                 .timeout_global(Some(call_max))
                 .build();
-            let connector = ().chain(TcpConnector::default()).chain(tls::HubTls(tls.clone()));
+            let writes = Arc::default();
+            let connector =
+                ().chain(TcpConnector::default()).chain(tls::HubTls(tls.clone(), Arc::clone(&writes)));
             let agent = Agent::with_parts(config, connector, DefaultResolver::default());
-            places.push(Place { agent, server: server.trim_end_matches('/').to_owned() });
+            places.push(Place { agent, writes, server: server.trim_end_matches('/').to_owned() });
         }
         Ok(Self { places, last: AtomicUsize::new(0), context: context.name.clone(), authorization })
     }
@@ -144,7 +149,22 @@ impl Client {
 
     /// Asks for the end of an application.
     pub(crate) fn delete(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
-        self.call(&Method::DELETE, &format!("apps/{namespace}/{name}"), &[], None).map(drop)
+        let path = format!("apps/{namespace}/{name}");
+        let Err(refusal) = self.call(&Method::DELETE, &path, &[], None) else { return Ok(()) };
+        // The refusal names the home's API. The token goes there only if the context names it too.
+        let is_named = |place: &&Place| refusal.body.message.contains(&format!(" {};", place.server));
+        match self.places.iter().find(is_named).filter(|_| refusal.body.code == codes::APP_ELSEWHERE.word()) {
+            Some(home) => match self.call_at(home, &Method::DELETE, &path, &[], None) {
+                Err(error) if error.body.code == codes::UNREACHABLE.word() => Err(refusal),
+                answer => answer.map(drop),
+            },
+            None => Err(refusal),
+        }
+    }
+
+    /// Makes the hub the home of an application.
+    pub(crate) fn take_over(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
+        self.call(&Method::POST, &format!("homes/{namespace}/{name}"), &[], None).map(drop)
     }
 
     /// A log.
@@ -242,9 +262,16 @@ impl Client {
         let first = self.last.load(Ordering::Relaxed);
         let mut failure = None;
         for at in (0..self.places.len()).map(|step| (first + step) % self.places.len()) {
-            match self.call_at(&self.places[at], method, path, body, file) {
-                // Nobody was there to be asked: another member may be.
+            let place = &self.places[at];
+            let writes = place.writes.load(Ordering::Relaxed);
+            match self.call_at(place, method, path, body, file) {
                 Err(error) if error.body.code == codes::UNREACHABLE.word() => {
+                    // An order that has left may have been taken: given to another member too, it would count twice.
+                    if *method != Method::GET && place.writes.load(Ordering::Relaxed) != writes {
+                        return Err(error.next(
+                            "it may have taken the request, so no other member was asked: repeat the command when it is back",
+                        ));
+                    }
                     failure.get_or_insert(error);
                 }
                 answer => {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use codeco_protocol::identity::{Expected, KeyHash, TrustClock, pinned_client_config};
 use rustls::pki_types::pem::PemObject;
@@ -30,8 +31,8 @@ pub(crate) fn client_config(ca_pem: &str, expected: Expected) -> Result<Arc<Clie
     Ok(Arc::new(config))
 }
 
-/// Wraps a connection in TLS.
-pub(super) struct HubTls(pub(super) Arc<ClientConfig>);
+/// Wraps a connection in TLS, and counts the writes of requests.
+pub(super) struct HubTls(pub(super) Arc<ClientConfig>, pub(super) Arc<AtomicUsize>);
 
 impl<In: Transport> Connector<In> for HubTls {
     type Out = HubTransport;
@@ -52,7 +53,11 @@ impl<In: Transport> Connector<In> for HubTls {
         }
         let (input, output) = (details.config.input_buffer_size(), details.config.output_buffer_size());
         let stream = StreamOwned::new(connection, socket);
-        Ok(Some(HubTransport { buffers: LazyBuffers::new(input, output), stream }))
+        Ok(Some(HubTransport {
+            buffers: LazyBuffers::new(input, output),
+            stream,
+            writes: Arc::clone(&self.1),
+        }))
     }
 }
 
@@ -65,6 +70,7 @@ impl fmt::Debug for HubTls {
 /// A TLS connection.
 pub(super) struct HubTransport {
     buffers: LazyBuffers,
+    writes: Arc<AtomicUsize>,
     stream: StreamOwned<ClientConnection, TransportAdapter>,
 }
 
@@ -76,6 +82,7 @@ impl Transport for HubTransport {
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
         self.stream.get_mut().set_timeout(timeout);
         let output = &self.buffers.output()[..amount];
+        self.writes.fetch_add(1, Ordering::Relaxed);
         self.stream.write_all(output)?;
         Ok(())
     }

@@ -31,6 +31,7 @@ impl ClusterCommand {
         }
         let said =
             format!("cluster/{cluster} counts as lost: {} replicas may start elsewhere", lost.replicas);
-        Ok(writeln!(session.stdout, "{said}")?)
+        let then = "if it is switched on again, fenced replicas wait for their home, except those with `coldStart: alone`";
+        Ok(writeln!(session.stdout, "{said}\n{then}")?)
     }
 }

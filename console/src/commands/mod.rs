@@ -19,6 +19,7 @@ mod plan;
 mod rebalance;
 mod report;
 mod simulate;
+mod take_over;
 mod token;
 mod version;
 
@@ -52,6 +53,10 @@ pub(crate) enum Command {
     Drain(drain::DrainArgs),
     /// Ask for the end of applications.
     Delete(delete::DeleteArgs),
+    /// Make the hub the home of an application whose home will not return.
+    ///
+    /// Nothing that runs is touched. If the former home is only cut off, both decide, and replicas may run twice.
+    TakeOver(take_over::TakeOverArgs),
     /// List apps, replicas, nodes, clusters, events, decisions, actors, links, certs or models.
     Get(get::GetArgs),
     /// Everything about one app, replica, node or cluster.
@@ -111,6 +116,7 @@ impl Command {
             Self::Cordon(args) => args.run(session, UpkeepWish::Cordoned),
             Self::Uncordon(args) => args.run(session, UpkeepWish::Open),
             Self::Drain(args) => args.run(session),
+            Self::TakeOver(args) => args.run(session),
             Self::Delete(args) => args.run(session),
             Self::Get(args) => args.run(session),
             Self::Describe(args) => args.run(session),

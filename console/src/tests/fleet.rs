@@ -399,6 +399,11 @@ impl Fleet for FakeFleet {
         Ok(())
     }
 
+    async fn take_over(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
+        self.note(format!("take over {namespace}/{name}"));
+        Ok(())
+    }
+
     async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
         self.note(format!("delete {namespace}/{name}"));
         if name.as_str() != "gone" {

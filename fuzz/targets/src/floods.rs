@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use codeco_placement::home::{AppRecords, Home, HomeConfig, HomeInput, HomeRecord};
 use codeco_placement::lease::LeaseConfig;
-use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, SLOTS_MAX};
+use codeco_placement::ledger::{
+    Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, LedgerRecord, SLOTS_MAX,
+};
 use codeco_protocol::gossip::{
     Delta, Fact, Life, Liveness, MEMBERS_MAX, MembershipInput, Ring, RingConfig, Rumor, Views,
 };
@@ -26,7 +28,9 @@ fn ledger_flooded_with_orders_remembers_so_many_replicas_and_says_so() {
         lease: LeaseConfig::default(),
         first_nonce: 0,
     };
-    let (mut ledger, mut out) = Ledger::recover(config, &[], samples::LIFE);
+    let admitted =
+        [LedgerRecord::Opened { node: samples::OWN, incarnation: samples::LIFE }, LedgerRecord::Admitted];
+    let (mut ledger, mut out) = Ledger::recover(config, &admitted, samples::LIFE);
     let term = samples::term(1, samples::OTHER);
     let most = u32::try_from(SLOTS_MAX).expect("a small number");
     for index in 0..most + 500 {

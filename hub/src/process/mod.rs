@@ -358,6 +358,7 @@ fn samples(member: Arc<Member>, home: HomeRef, refusals: Arc<Refusals>) -> Sampl
         metrics.push(refusals_metric(&refusals));
         metrics.extend(cluster_metrics(&member));
         metrics.extend(app_metrics(&runtime, &home));
+        metrics.push(member.doubles.metric());
         metrics
     })
 }

@@ -39,6 +39,9 @@ pub enum EnrolError {
     /// The electorate that this node founds.
     #[error("the electorate of this cluster was not founded: {0}; make another token with --founds")]
     Journal(#[from] JournalError),
+    /// The folder was another member's.
+    #[error("the journals of the member that had this folder before cannot be set aside: {0}")]
+    Former(std::io::Error),
     /// The certificate is not a node's.
     #[error("the certificate in {0} is not a node's")]
     NotANode(String),
@@ -59,6 +62,7 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { MemberKey::generate()? };
     key.save(&key_path)?;
     let (credentials, founds) = join(config, clock, &token, &key).await?;
+    super::swm::set_journals_aside(&config.state).map_err(EnrolError::Former)?;
     if founds {
         // Before the certificate: whoever has that never joins again, and a cluster without electorate is of no use.
         super::swm::found_electorate(&config.state, credentials.identity().id)?;

@@ -183,6 +183,20 @@ async fn run_until(
         let _ = workloads.names.set(names);
         let _ = workloads.office.set(Office::open(runtime.client()));
     }
+    if matches!(engine, Engine::Process(_))
+        && let Err(why) = crate::guard::probe_namespaces()
+    {
+        member.events.tell(Note {
+            kind: EventType::Normal,
+            reason: "NoPidNamespaces",
+            object_kind: "Node",
+            object: config.name.to_string(),
+            message: format!(
+                "cannot make PID namespaces ({why}; it takes CAP_SYS_ADMIN): ends are proven by counting descendants, and \
+                 children of a replica outlive it if its init and the guard are killed together"
+            ),
+        });
+    }
     config.power = config.power.or_else(|| energy::declared_by(&config.labels));
     let http = tokio::net::TcpListener::bind(config.http)
         .await
@@ -509,6 +523,7 @@ fn samples(
         metrics.extend(energy.metrics());
         metrics.extend(cluster_metrics(&member));
         metrics.extend(app_metrics(&runtime, &home));
+        metrics.push(member.doubles.metric());
         metrics.extend(refusals.as_deref().map(codeco_actors::acm::serve::refusals_metric));
         if let Some(facts) = member.fact().node {
             let gauge = |name, help, value| Metric {

@@ -22,6 +22,7 @@ use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::Fact;
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::NodeFacts;
+use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use futures::FutureExt as _;
 
@@ -99,7 +100,8 @@ pub(super) fn restore_elector(
                 opened.journal.compact(&opened.records, WRITER).map_err(|e| e.to_string())?;
             }
             // Nonces of this life start elsewhere than those of any earlier one.
-            let elector_config = ElectorConfig::new(lead_config, boot_now().0 << 8, seed);
+            let mut elector_config = ElectorConfig::new(lead_config, boot_now().0 << 8, seed);
+            elector_config.first_term = Term::number_at(wall_now());
             let (core, outputs) =
                 Elector::recover(elector_config, &opened.records, Incarnation::random(), boot_now())
                     .map_err(|e| format!("{ELECTION_JOURNAL}: {e}"))?;
@@ -107,6 +109,16 @@ pub(super) fn restore_elector(
         }
         .boxed()
     })
+}
+
+/// Sets aside votes and applications that an earlier member has left in the folder. The ledger stays: it knows what to stop.
+pub(super) fn set_journals_aside(folder: &std::path::Path) -> std::io::Result<()> {
+    for name in
+        [ELECTION_JOURNAL, LEAD_JOURNAL, "home.journal"].into_iter().filter(|name| folder.join(name).exists())
+    {
+        std::fs::rename(folder.join(name), folder.join(format!("{name}.former")))?;
+    }
+    Ok(())
 }
 
 /// Writes the journal of a member that founds the electorate of its cluster; one of an earlier life is replaced.
@@ -232,6 +244,20 @@ fn ledger_note(member: &Member, note: LedgerNote) -> Note {
         LedgerNote::Upkeep(Upkeep::Draining) => {
             (EventType::Normal, "Draining", "an operator has the work of this node moved elsewhere".into())
         }
+        LedgerNote::WaitsOutEarlierLife(wait) => (
+            EventType::Normal,
+            "CopiesVanished",
+            format!(
+                "fenced replicas of its journal do not run here: they start anew in {wait}, in case this disk is a copy"
+            ),
+        ),
+        LedgerNote::Disowned(former) => (
+            EventType::Warning,
+            "JournalDisowned",
+            format!(
+                "its journal is that of member {former}: all that it promises is stopped before this node takes work"
+            ),
+        ),
         LedgerNote::LeaseEnded => (
             EventType::Warning,
             "LeaseEnded",
@@ -518,6 +544,18 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> Note {
             "HomeLost",
             &replica,
             "its home has been silent for lostAfter: it is stopped here before it may start elsewhere".into(),
+        ),
+        LeadNote::AwaitsHome(replica) => of_replica(
+            Warning,
+            "AwaitsHome",
+            &replica,
+            "its cluster was off, and it may have moved meanwhile: it starts when its home is heard (`coldStart`)".into(),
+        ),
+        LeadNote::AwaitsNode(replica, node) => of_replica(
+            Warning,
+            "AwaitsNode",
+            &replica,
+            format!("node {node} may run it as `autonomous`: `fence` waits for that node, or for `codeco node forget {cluster}/{node}`"),
         ),
         LeadNote::HomeHeard(replica) => {
             of_replica(Normal, "HomeHeard", &replica, "its home is heard again: it may run here".into())

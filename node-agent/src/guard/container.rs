@@ -1,185 +1,154 @@
-//! One container's processes, from the first to the proof that none is left.
+//! One container as the guard sees it: an init, from its start to the proof that nothing is left.
 
-use std::io::{self, PipeReader, Read as _};
+use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
 use codeco_protocol::units::{BootTime, Micros};
 use rustix::io::Errno;
-use rustix::process::{
-    Pid, PidfdFlags, WaitOptions, WaitStatus, kill_process_group, pidfd_open, pidfd_send_signal,
-    test_kill_process_group, waitpgid, waitpid,
-};
+use rustix::process::{self, Pid, PidfdFlags, WaitOptions, pidfd_open, pidfd_send_signal, waitpid};
 
-use super::shim::REPORT_LEN_MAX;
+use super::engine::News;
+use super::init::{Order, Report, exit_of};
+use super::line::Line;
 use super::spawn::Spawned;
 use super::{left, procfs};
 use crate::runtime::Exit;
-use crate::runtime::supervisor::Signal;
+use crate::runtime::supervisor::{Signal, Slot};
 
-/// First and longest pause between two looks whether a group is gone: the kernel has no event for that.
+/// First and longest pause between two looks at an end that is not proven yet.
 const LOOK_PAUSE_MIN: Micros = Micros::from_millis(1);
 const LOOK_PAUSE_MAX: Micros = Micros::from_millis(100);
 
-/// What the shim has reported.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Report {
-    /// Nothing yet.
-    Pending,
-    /// The program has taken the shim's place.
-    Running,
-    /// It could not, for this reason.
-    NotRunnable(String),
-}
-
-/// A container's process group.
+/// See the module.
 #[derive(Debug)]
 pub(super) struct Container {
-    /// Main process and process group.
-    pid: Pid,
+    init: Pid,
     process: OwnedFd,
-    report: Option<PipeReader>,
-    reported: Vec<u8>,
-    /// Entries in the environment by which its processes are known.
-    marks: Vec<String>,
-    /// Set once the main process is dead and reaped: when to look again, and how long to pause then.
+    line: Line,
+    needs_lease: bool,
+    started: bool,
+    exited: bool,
+    /// Set once the init is reaped: when to look again, and how long to pause then.
     draining: Option<(BootTime, Micros)>,
-    /// Looks in a row that found nothing.
-    clean_looks: u32,
-    /// Where it writes what it leaves for the next copy.
+    /// The init has died before its children, which are the guard's now unless a namespace has ended them.
+    orphaned: bool,
+    /// The file that it writes for the next copy.
     left: Option<PathBuf>,
     /// Sets that aside: a slow disk keeps only the proof of this end waiting.
     keeping: Option<JoinHandle<()>>,
 }
 
 impl Container {
-    pub(super) fn new(spawned: Spawned, marks: Vec<String>) -> io::Result<Self> {
-        let Spawned { pid, report, left } = spawned;
-        match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(process) => Ok(Self {
-                pid,
-                process,
-                report: Some(report),
-                reported: Vec::new(),
-                marks,
-                draining: None,
-                clean_looks: 0,
-                left,
-                keeping: None,
-            }),
-            Err(error) => {
-                // Unwatched it must not run. It is our child and not reaped, so the number is still its own.
-                let _ = kill_process_group(pid, rustix::process::Signal::KILL);
-                let _ = waitpid(Some(pid), WaitOptions::empty());
-                Err(error.into())
-            }
-        }
+    pub(super) fn new(spawned: Spawned) -> io::Result<Self> {
+        let Spawned { init, line, left, needs_lease } = spawned;
+        let process = pidfd_open(init, PidfdFlags::empty()).inspect_err(|_| {
+            // Unwatched it must not run. It is our child and not reaped, so the number is still its own.
+            let _ = process::kill_process(init, process::Signal::KILL);
+            let _ = waitpid(Some(init), WaitOptions::empty());
+        })?;
+        let (started, exited, orphaned) = (false, false, false);
+        Ok(Self {
+            init,
+            process,
+            line,
+            needs_lease,
+            started,
+            exited,
+            draining: None,
+            orphaned,
+            left,
+            keeping: None,
+        })
     }
 
-    pub(super) fn pid(&self) -> Option<u32> {
-        u32::try_from(self.pid.as_raw_nonzero().get()).ok()
+    /// Its init, until that is reaped.
+    pub(super) fn init(&self) -> Option<Pid> {
+        self.draining.is_none().then_some(self.init)
     }
 
-    /// Becomes readable when the main process has ended; `None` after that.
+    /// Becomes readable when the init has ended; `None` after that.
     pub(super) fn end_fd(&self) -> Option<BorrowedFd<'_>> {
         self.draining.is_none().then(|| self.process.as_fd())
     }
 
-    /// Becomes readable when the shim has something to report; `None` after that.
+    /// Becomes readable when the init has something to report.
     pub(super) fn report_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.report.as_ref().map(|report| report.as_fd())
+        self.line.fd()
     }
 
-    /// When to look again whether it is gone.
+    /// Time of the next call of [`is_gone`](Self::is_gone).
     pub(super) fn look_at(&self) -> Option<BootTime> {
         self.draining.map(|(at, _)| at)
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
-        // A group number is only safe to use while its leader is not reaped.
-        if self.draining.is_some() {
-            return;
+    pub(super) fn signal(&mut self, signal: Signal) {
+        match signal {
+            Signal::Terminate => self.line.send(&Order::Terminate),
+            Signal::Kill => self.line.hang_up(),
         }
-        let group = match signal {
-            Signal::Terminate => kill_process_group(self.pid, rustix::process::Signal::TERM),
-            Signal::Kill => {
-                // The main process may have left its own group.
-                let _ = pidfd_send_signal(&self.process, rustix::process::Signal::KILL);
-                kill_process_group(self.pid, rustix::process::Signal::KILL)
-            }
-        };
-        if let Err(error) = group
-            && error != Errno::SRCH
-        {
-            say!("process group {} cannot be signalled: {error}", self.pid);
+        // A stopped init must obey too; one that has ended need not.
+        let _ = pidfd_send_signal(&self.process, process::Signal::CONT);
+    }
+
+    pub(super) fn extend_lease(&mut self, until: BootTime) {
+        if self.needs_lease {
+            self.line.send(&Order::Lease(until));
         }
     }
 
-    /// Reads what the shim has to say.
-    pub(super) fn read_report(&mut self) -> Report {
-        let Some(report) = &mut self.report else { return Report::Pending };
-        let mut chunk = [0; REPORT_LEN_MAX];
-        while self.reported.len() < REPORT_LEN_MAX {
-            match report.read(&mut chunk) {
-                Ok(0) => break,
-                Ok(len) => self.reported.extend_from_slice(&chunk[..len]),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Report::Pending,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => break,
-            }
-        }
-        self.report = None;
-        if self.reported.is_empty() {
-            Report::Running
-        } else {
-            Report::NotRunnable(String::from_utf8_lossy(&self.reported).into_owned())
+    /// Reads the init's reports.
+    pub(super) fn hear(&mut self, slot: &Slot, news: &mut Vec<News>) {
+        while let Some(report) = self.line.receive() {
+            self.take(slot, report, news);
         }
     }
 
-    /// Takes note that the main process has ended, and kills what it left in its group.
-    pub(super) fn reap(&mut self, now: BootTime) -> Option<Exit> {
-        if self.draining.is_some() {
-            return None;
+    fn take(&mut self, slot: &Slot, report: Report, news: &mut Vec<News>) {
+        if !std::mem::replace(&mut self.started, true) {
+            let pid = if let Report::Running(pid) = report { pid } else { None };
+            news.push(News::Started(slot.clone(), pid));
         }
-        // Before it is reaped: until then nobody else can get its number.
-        self.signal(Signal::Kill);
-        let status = match waitpid(Some(self.pid), WaitOptions::NOHANG) {
-            Ok(Some((_, status))) => Some(status),
-            Ok(None) | Err(Errno::INTR) => return None,
-            Err(_) => None,
+        match report {
+            Report::Running(_) => news.push(News::Running(slot.clone())),
+            Report::NotRunnable(why) => news.push(News::NotRunnable(slot.clone(), why)),
+            Report::Exited(exit) => {
+                self.exited = true;
+                self.left.take_if(|_| !exit.success());
+                news.push(News::Exited(slot.clone(), exit));
+            }
+        }
+    }
+
+    /// Takes note that the init has ended.
+    pub(super) fn reap(&mut self, now: BootTime, slot: &Slot, news: &mut Vec<News>) {
+        let Some(init) = self.init() else { return };
+        let exit = match waitpid(Some(init), WaitOptions::NOHANG) {
+            Ok(Some((_, status))) => exit_of(status),
+            Ok(None) | Err(Errno::INTR) => return,
+            Err(_) => Exit::Signal(9),
         };
+        if !self.exited {
+            self.take(slot, Report::Exited(exit), news);
+        }
+        self.orphaned = !exit.success();
         self.draining = Some((now, LOOK_PAUSE_MIN));
-        let exit = status.map_or(Exit::Signal(9), exit_of);
-        self.keeping = self.left.take().filter(|_| exit.success()).and_then(left::keep_in_background);
-        Some(exit)
+        self.keeping = self.left.take().and_then(left::keep_in_background);
     }
 
-    /// Looks whether nothing is left. What is found outside the group is killed.
-    pub(super) fn is_gone(&mut self, now: BootTime) -> bool {
-        let Some((at, pause)) = self.draining else { return false };
-        if now < at {
-            return false;
-        }
-        // Orphans of the group have become our children (we are their subreaper): as zombies they would keep the
-        // group alive.
-        while let Ok(Some(_)) = waitpgid(self.pid, WaitOptions::NOHANG) {}
-        let group_gone = test_kill_process_group(self.pid) == Err(Errno::SRCH);
-        let is_clean = group_gone && procfs::kill_marked(&self.marks) == 0;
-        self.clean_looks = if is_clean { self.clean_looks + 1 } else { 0 };
-        if is_clean && self.keeping.as_ref().is_none_or(JoinHandle::is_finished) {
-            self.draining = Some((now + LOOK_PAUSE_MIN, pause));
-            return self.clean_looks >= procfs::CLEAN_LOOKS;
+    /// Looks whether nothing is left. Children of the guard other than `inits` are orphans, and are killed.
+    pub(super) fn is_gone(&mut self, now: BootTime, inits: &[Pid]) -> bool {
+        let Some((_, pause)) = self.draining.filter(|(at, _)| now >= *at) else { return false };
+        if self.orphaned {
+            let orphans = procfs::kill_descendants(inits);
+            self.orphaned = !orphans.is_empty();
+            for pid in orphans {
+                // One that is not dead yet, or not a child yet, is found by the next look.
+                let _ = waitpid(Some(pid), WaitOptions::NOHANG);
+            }
         }
         self.draining = Some((now + pause, Micros(pause.0 * 2).min(LOOK_PAUSE_MAX)));
-        false
-    }
-}
-
-fn exit_of(status: WaitStatus) -> Exit {
-    match (status.exit_status(), status.terminating_signal()) {
-        (Some(code), _) => Exit::Code(code),
-        (None, Some(signal)) => Exit::Signal(signal),
-        (None, None) => Exit::Signal(9),
+        !self.orphaned && self.keeping.as_ref().is_none_or(JoinHandle::is_finished)
     }
 }

@@ -12,6 +12,8 @@ use crate::runtime::{Exit, RuntimeEvent};
 /// What became of a container, for the supervisor.
 #[derive(Debug)]
 pub(super) enum News {
+    /// A pending start has made its main process.
+    Started(Slot, Option<u32>),
     /// Its own program runs.
     Running(Slot),
     /// Its program cannot be run, for this reason.
@@ -20,6 +22,14 @@ pub(super) enum News {
     Exited(Slot, Exit),
     /// Nothing of it is left.
     Gone(Slot),
+}
+
+/// How far [`Engine::spawn`] has come.
+#[derive(Debug)]
+pub(super) enum Start {
+    Made,
+    /// [`News::Started`] follows.
+    Pending,
 }
 
 /// What a former guard of the same folder was in charge of.
@@ -36,8 +46,8 @@ pub(super) trait Engine: Sized {
     /// Gets ready. The folder's lock is held, so whatever a former guard has left is this one's.
     fn open(options: &GuardOptions) -> Result<(Self, Heritage), OpenError>;
 
-    /// Makes a container; its main process, where it is one of this machine.
-    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Option<u32>, SpawnFailure>;
+    /// Makes a container.
+    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Start, SpawnFailure>;
 
     /// Signals everything that a container has started.
     fn signal(&mut self, slot: &Slot, signal: Signal);

@@ -1,4 +1,4 @@
-//! The guard: a small process of its own that is the parent of all workload processes of a node.
+//! The guard: a small process of its own that is the ancestor of all workload processes of a node.
 //!
 //! The agent may die at any moment; what runs then must neither become orphaned nor outlive its lease. So the
 //! agent never starts workloads itself. It starts the guard, detached, and talks to it over a unix socket in the
@@ -6,8 +6,8 @@
 //! - kills every `fence` replica when the node's lease ends, on a timer of the boot clock;
 //! - keeps `autonomous` replicas, and restarts crashed containers while they are allowed to run;
 //! - obeys one agent at a time, the newest connection;
-//! - leaves nothing behind: if it dies itself, the kernel kills its direct children (see [`shim`]), and the next
-//!   guard of the same state folder kills whatever else carries the folder's mark in its environment.
+//! - leaves nothing behind: each container has an `init` that ends all of it when the guard dies, in a PID namespace
+//!   where the guard may make one.
 //!
 //! One thread decides, waits in one `poll` and never touches a file on the way to a kill; container output is
 //! copied by threads of their own, so that a slow disk cannot delay the end of a lease.
@@ -20,11 +20,13 @@
 //! | `server` | the loop, and the agent it obeys |
 //! | `engine` | what makes and ends containers: `processes` or `pods` |
 //! | `messages`, `codec`, `connection`, `socket` | how agent and guard talk |
+//! | `spawn`, `container`, `line` | a container, from the guard's side |
+//! | `init`, `namespace`, `shim` | the same from inside |
 //! | `lock` | one guard per folder |
 //! | `left`, `logs` | what containers leave behind |
 //!
-//! What it cannot see: a process that leaves its process group *and* clears its environment. That takes control
-//! groups, which a process runtime without privileges does not have.
+//! Without a namespace one gap is left: guard and init killed together. The program dies with them, and the next guard kills
+//! what carries the folder's mark in its environment; a descendant that has dropped the mark stays.
 
 /// Writes a line to the guard's log. A log that cannot be written is no reason to stop: `eprintln!` would panic.
 macro_rules! say {
@@ -40,10 +42,13 @@ mod container;
 mod engine;
 #[doc(hidden)]
 pub mod hostile;
+mod init;
 pub(crate) mod left;
+mod line;
 mod lock;
 pub(crate) mod logs;
 pub(crate) mod messages;
+mod namespace;
 mod options;
 pub(crate) mod pods;
 mod processes;
@@ -59,6 +64,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 pub(crate) use codec::{FRAME_LEN_MAX, decode, encode};
+pub use namespace::probe as probe_namespaces;
 pub use options::{GuardOptions, OptionsError};
 pub use shim::shim;
 pub(crate) use spawn::ENV_REPLICA;

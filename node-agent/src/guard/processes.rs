@@ -7,24 +7,22 @@ use std::os::fd::AsRawFd as _;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
-use rustix::process::{WaitOptions, set_child_subreaper, waitpid};
+use rustix::process::{Pid, set_child_subreaper};
 use uuid::Uuid;
 
-use super::container::{Container, Report};
-use super::engine::{Engine, Heritage, News};
+use super::container::Container;
+use super::engine::{Engine, Heritage, News, Start};
 use super::options::GuardOptions;
 use super::server::OpenError;
 use super::sources::{Source, Sources};
-use super::{lock, logs, procfs, spawn};
+use super::{lock, logs, namespace, procfs, spawn};
 use crate::runtime::RuntimeEvent;
 use crate::runtime::supervisor::{Signal, Slot, SpawnFailure};
 
 /// How long a new guard kills what a former one has left before it gives up.
 const SWEEP_TIME_MAX: Duration = Duration::from_secs(10);
-/// Pause between two looks for dead processes that were adopted.
-const ORPHAN_PAUSE: Micros = Micros::from_secs(5);
 
 /// See the module.
 #[derive(Debug)]
@@ -32,15 +30,14 @@ pub(super) struct Processes {
     options: GuardOptions,
     /// Held open, so that it is found wherever it is moved to.
     folder: File,
-    mark: Uuid,
+    setting: spawn::Setting,
     containers: BTreeMap<Slot, Container>,
     /// Where each container's processes write; kept over restarts, so that one log thread serves them all.
     outputs: BTreeMap<Slot, PipeWriter>,
-    orphans_at: BootTime,
 }
 
 impl Engine for Processes {
-    /// Kills what a former guard has left: its children died with it, but not all that they had started.
+    /// Returns once nothing of a former guard is left.
     fn open(options: &GuardOptions) -> Result<(Self, Heritage), OpenError> {
         let mark = lock::mark(&options.state_folder)?;
         set_child_subreaper(Some(rustix::process::getpid()))
@@ -51,15 +48,18 @@ impl Engine for Processes {
         let engine = Self {
             options: options.clone(),
             folder,
-            mark,
+            setting: spawn::Setting {
+                mark,
+                lease: BootTime::default(),
+                namespaces: namespace::probe().is_ok(),
+            },
             containers: BTreeMap::new(),
             outputs: BTreeMap::new(),
-            orphans_at: BootTime::default(),
         };
         Ok((engine, Heritage::default()))
     }
 
-    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Option<u32>, SpawnFailure> {
+    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Start, SpawnFailure> {
         let Some(spec) = workload.spec.containers.get(slot.container) else {
             return Err(SpawnFailure::Permanent("its specification is gone".into()));
         };
@@ -82,16 +82,14 @@ impl Engine for Processes {
         let Some(output) = self.outputs.get(slot) else {
             return Err(SpawnFailure::Transient("no pipe for its output".into()));
         };
-        let spawned = spawn::spawn(&self.options, self.mark, workload, spec, output, again)?;
-        let marks = spawn::container_marks(self.mark, &slot.replica, &spec.name);
-        let container = Container::new(spawned, marks).map_err(transient("its process cannot be watched"))?;
-        let pid = container.pid();
+        let spawned = spawn::spawn(&self.options, self.setting, workload, spec, output, again)?;
+        let container = Container::new(spawned).map_err(transient("its process cannot be watched"))?;
         self.containers.insert(slot.clone(), container);
-        Ok(pid)
+        Ok(Start::Pending)
     }
 
     fn signal(&mut self, slot: &Slot, signal: Signal) {
-        if let Some(container) = self.containers.get(slot) {
+        if let Some(container) = self.containers.get_mut(slot) {
             container.signal(signal);
         }
     }
@@ -102,7 +100,10 @@ impl Engine for Processes {
         }
     }
 
-    fn extend_lease(&mut self, _: BootTime) {}
+    fn extend_lease(&mut self, until: BootTime) {
+        self.setting.lease = self.setting.lease.max(until);
+        self.containers.values_mut().for_each(|container| container.extend_lease(until));
+    }
 
     fn add_to<'a>(&'a self, sources: &mut Sources<'a>) {
         for (slot, container) in &self.containers {
@@ -116,34 +117,27 @@ impl Engine for Processes {
     }
 
     fn hear(&mut self, source: &Source, now: BootTime) -> Vec<News> {
-        match source {
-            Source::Report(slot) => self.report_of(slot).into_iter().collect(),
-            Source::End(slot) => {
-                // What the shim has to say comes before its end.
-                let report = self.report_of(slot);
-                let exit = self.containers.get_mut(slot).and_then(|container| container.reap(now));
-                report.into_iter().chain(exit.map(|exit| News::Exited(slot.clone(), exit))).collect()
+        let mut news = Vec::new();
+        if let Source::Report(slot) | Source::End(slot) = source
+            && let Some(container) = self.containers.get_mut(slot)
+        {
+            // An init's reports come before its end.
+            container.hear(slot, &mut news);
+            if matches!(source, Source::End(_)) {
+                container.reap(now, slot, &mut news);
             }
-            _ => Vec::new(),
         }
+        news
     }
 
     fn deadline(&self) -> Option<BootTime> {
-        let looks = self.containers.values().filter_map(Container::look_at).min();
-        let orphans = (!self.containers.is_empty()).then_some(self.orphans_at);
-        looks.into_iter().chain(orphans).min()
+        self.containers.values().filter_map(Container::look_at).min()
     }
 
     fn look(&mut self, now: BootTime) -> Vec<News> {
-        let mut gone = Vec::new();
-        self.containers.retain(|slot, container| {
-            let is_due = container.look_at().is_some_and(|at| now >= at);
-            let is_gone = is_due && container.is_gone(now);
-            gone.extend(is_gone.then(|| News::Gone(slot.clone())));
-            !is_gone
-        });
-        self.reap_orphans(now);
-        gone
+        let inits: Vec<Pid> = self.containers.values().filter_map(Container::init).collect();
+        let gone = self.containers.extract_if(.., |_, container| container.is_gone(now, &inits));
+        gone.map(|(slot, _)| News::Gone(slot)).collect()
     }
 
     fn is_needed(&self) -> bool {
@@ -163,37 +157,15 @@ impl Processes {
             self.options.state_folder = folder;
         }
     }
-
-    fn report_of(&mut self, slot: &Slot) -> Option<News> {
-        match self.containers.get_mut(slot)?.read_report() {
-            Report::Pending => None,
-            Report::Running => Some(News::Running(slot.clone())),
-            Report::NotRunnable(why) => Some(News::NotRunnable(slot.clone(), why)),
-        }
-    }
-
-    /// Processes that left their group and whose parents died are our children now: reap them when they end.
-    fn reap_orphans(&mut self, now: BootTime) {
-        if now < self.orphans_at || self.containers.is_empty() {
-            return;
-        }
-        self.orphans_at = now + ORPHAN_PAUSE;
-        let mains: Vec<Option<u32>> = self.containers.values().map(Container::pid).collect();
-        for pid in procfs::zombies() {
-            if !mains.contains(&u32::try_from(pid.as_raw_nonzero().get()).ok()) {
-                // Nobody else waits for it; if it is gone, so much the better.
-                let _ = waitpid(Some(pid), WaitOptions::NOHANG);
-            }
-        }
-    }
 }
 
-/// Kills what carries this folder's mark: the lock is ours, so whoever started it is dead.
+/// Kills what carries this folder's mark, and waits for a former guard's inits: they end all else, and then themselves.
 fn sweep(mark: Uuid) -> Result<(), OpenError> {
     let begun = Instant::now();
     let mut clean_looks = 0;
     loop {
-        let count = procfs::kill_marked(&[spawn::guard_mark(mark)]);
+        let count =
+            procfs::kill_marked(&[spawn::guard_mark(mark)]) + procfs::marked(&[spawn::init_mark(mark)]).len();
         clean_looks = if count == 0 { clean_looks + 1 } else { 0 };
         if clean_looks == procfs::CLEAN_LOOKS {
             return Ok(());

@@ -1,9 +1,12 @@
 //! What the process table says about processes that are ours.
 
+use std::collections::HashMap;
 use std::fs;
 use std::io::Read as _;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 
+use rustix::fs::{Mode, OFlags, openat};
 use rustix::process::{Pid, PidfdFlags, Signal, getpid, pidfd_open, pidfd_send_signal};
 
 /// Environment read per process at most; more than Linux lets a process start with by default.
@@ -35,9 +38,40 @@ pub(super) fn kill_marked(marks: &[String]) -> usize {
     found.len()
 }
 
-/// Dead children of this process that wait to be reaped.
-pub(super) fn zombies() -> Vec<Pid> {
-    pids().filter(|pid| stat(*pid) == Some(('Z', getpid()))).collect()
+/// Sends SIGKILL to all descendants of this process, except the `spared` children and theirs. Returns those found, dead
+/// ones that wait to be reaped too.
+pub(super) fn kill_descendants(spared: &[Pid]) -> Vec<Pid> {
+    let mut children: HashMap<Pid, Vec<Pid>> = HashMap::new();
+    for (pid, parent) in
+        pids().filter(|pid| !spared.contains(pid)).filter_map(|pid| Some((pid, parent_of(pid)?)))
+    {
+        children.entry(parent).or_default().push(pid);
+    }
+    let (mut found, mut parents) = (Vec::new(), vec![getpid()]);
+    while let Some(parent) = parents.pop() {
+        for pid in children.remove(&parent).unwrap_or_default() {
+            // The number may belong to another process by now: hold on to the process, then look again.
+            if let Ok(process) = pidfd_open(pid, PidfdFlags::empty())
+                && parent_of(pid).is_some_and(|now| now == parent || now == getpid())
+            {
+                // One that survives is found again.
+                let _ = pidfd_send_signal(&process, Signal::KILL);
+            }
+            found.push(pid);
+            parents.push(pid);
+        }
+    }
+    found
+}
+
+/// The number of a process in the namespace that `proc` was mounted for (`pidfd_show_fdinfo` in Linux's fs/pidfs.c).
+pub(super) fn pid_seen_in(proc: &fs::File, process: &OwnedFd) -> Option<u32> {
+    let path = format!("self/fdinfo/{}", process.as_raw_fd());
+    let file = fs::File::from(openat(proc, path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?);
+    std::io::read_to_string(file)
+        .ok()?
+        .lines()
+        .find_map(|line| line.strip_prefix("Pid:")?.trim().parse().ok())
 }
 
 fn pids() -> impl Iterator<Item = Pid> {
@@ -56,13 +90,11 @@ fn carries(pid: Pid, marks: &[String]) -> bool {
     marks.iter().all(|mark| environ.split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes()))
 }
 
-/// State letter and parent.
-fn stat(pid: Pid) -> Option<(char, Pid)> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name in parentheses may itself hold spaces and parentheses.
-    let mut fields = text.rsplit_once(')')?.1.split_ascii_whitespace();
-    let state = fields.next()?.chars().next()?;
-    Some((state, Pid::from_raw(fields.next()?.parse().ok()?)?))
+fn parent_of(pid: Pid) -> Option<Pid> {
+    let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+    // The name in parentheses may hold any byte; the parent is the second field after it.
+    let stat = String::from_utf8_lossy(&stat);
+    Pid::from_raw(stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse().ok()?)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use rustix::process::setsid;
 
 use self::agent::Agents;
-use super::engine::{Engine, Heritage, News};
+use super::engine::{Engine, Heritage, News, Start};
 use super::lock::{self, LockError};
 use super::messages::{Answer, FromGuard};
 use super::options::GuardOptions;
@@ -98,7 +98,10 @@ impl<E: Engine> Server<E> {
             if let Err(error) = self.timer.set(self.deadline(now)) {
                 say!("the alarm cannot be set: {error}");
             }
-            for source in self.wait(now) {
+            let ready = self.wait(now);
+            // After a pause inits may have ended what needs a lease: that is its expiry, not a failure of the programs.
+            self.feed(Supervisor::handle_time);
+            for source in ready {
                 self.handle(&source);
             }
         }
@@ -148,6 +151,9 @@ impl<E: Engine> Server<E> {
     fn spread(&mut self, news: Vec<News>) {
         for news in news {
             match news {
+                News::Started(slot, pid) => {
+                    self.feed(|supervisor, now, out| supervisor.handle_spawned(now, &slot, pid, out));
+                }
                 News::Running(slot) => self.feed(|supervisor, _, out| supervisor.handle_running(&slot, out)),
                 News::NotRunnable(slot, why) => {
                     let message = format!("container {:?}: {why}", self.container_name(&slot));
@@ -186,7 +192,8 @@ impl<E: Engine> Server<E> {
             None => Err(SpawnFailure::Permanent("its specification is gone".into())),
         };
         match made {
-            Ok(pid) => self.supervisor.handle_spawned(boot_now(), slot, pid, &mut out),
+            Ok(Start::Made) => self.supervisor.handle_spawned(boot_now(), slot, None, &mut out),
+            Ok(Start::Pending) => {}
             Err(failure) => {
                 let (SpawnFailure::Permanent(message) | SpawnFailure::Transient(message)) = &failure;
                 say!("{}: {message}", slot.replica);

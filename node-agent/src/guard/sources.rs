@@ -15,9 +15,9 @@ pub(super) enum Source {
     Agent,
     /// A connection that has not said hello yet.
     Newcomer,
-    /// The end of a main process.
+    /// The end of an init.
     End(Slot),
-    /// The report of a shim.
+    /// The report of an init.
     Report(Slot),
     /// What a container runtime says of its pods.
     Pods,

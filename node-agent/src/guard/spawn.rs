@@ -1,25 +1,32 @@
 //! Makes a container's process.
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
-use std::io::{PipeReader, PipeWriter};
+use std::fs::File;
+use std::io::{self, PipeWriter};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt as _;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use codeco_protocol::checkpoint::{ENV_CHECKPOINT_FILE, ENV_CHECKPOINT_FRESH};
+use codeco_protocol::checkpoint::ENV_CHECKPOINT_FRESH;
 use codeco_protocol::ids::{ReplicaId, ServiceName};
+use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, Workload};
-use rustix::io::ioctl_fionbio;
-use rustix::process::{Pid, getpid};
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::Pid;
 use uuid::Uuid;
 
-use super::left;
+use super::init::{self, Launch};
+use super::line::Line;
 use super::options::GuardOptions;
+use super::{encode, left, namespace};
 use crate::runtime::supervisor::SpawnFailure;
 
 /// Longest message about a manifest.
 const MESSAGE_LEN_MAX: usize = 1_024;
+const ENV_INIT: &str = "CODECO_INIT_OF";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Environment variable with the [`replica_label`] of what runs.
@@ -36,57 +43,69 @@ pub(super) fn guard_mark(mark: Uuid) -> String {
     format!("CODECO_GUARD={mark}")
 }
 
-/// The environment entries by which a container's processes are known.
-pub(super) fn container_marks(mark: Uuid, replica: &ReplicaId, container: &str) -> Vec<String> {
-    vec![
-        guard_mark(mark),
-        format!("{ENV_REPLICA}={}", replica_label(replica)),
-        format!("CODECO_CONTAINER={container}"),
-    ]
+/// The environment entry of that guard's inits.
+pub(super) fn init_mark(mark: Uuid) -> String {
+    format!("{ENV_INIT}={mark}")
 }
 
-/// A process that is about to become the container's program.
+/// The guard's part in the start of any container.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Setting {
+    pub(super) mark: Uuid,
+    /// End of the node's lease.
+    pub(super) lease: BootTime,
+    /// PID namespaces can be made.
+    pub(super) namespaces: bool,
+}
+
+/// An init that is about to start the container's program.
 #[derive(Debug)]
 pub(super) struct Spawned {
-    pub(super) pid: Pid,
-    /// Ends when the program has taken its place; what comes before is why it could not.
-    pub(super) report: PipeReader,
-    /// Where it writes what it leaves for the next copy.
+    pub(super) init: Pid,
+    pub(super) line: Line,
+    pub(super) needs_lease: bool,
+    /// The file that the container writes for the next copy.
     pub(super) left: Option<PathBuf>,
 }
 
-/// Starts the shim for a container, in a process group of its own; `again`: not for the first time.
+/// Starts the init of a container; `again`: not for the first time.
 pub(super) fn spawn(
     options: &GuardOptions,
-    mark: Uuid,
+    setting: Setting,
     workload: &Workload,
     container: &ContainerSpec,
     output: &PipeWriter,
     again: bool,
 ) -> Result<Spawned, SpawnFailure> {
-    let transient = |what: &str, error: std::io::Error| {
-        SpawnFailure::Transient(format!("container {:?}: {what}: {error}", container.name))
+    let transient = |what: &'static str| {
+        move |error: io::Error| {
+            SpawnFailure::Transient(format!("container {:?}: {what}: {error}", container.name))
+        }
     };
-    let (report, reporter) = std::io::pipe().map_err(|error| transient("no pipe", error))?;
-    ioctl_fionbio(&report, true).map_err(|error| transient("no pipe", error.into()))?;
-    let copy = || output.try_clone().map_err(|error| transient("no pipe for its output", error));
+    let (ours, theirs) = UnixStream::pair().map_err(transient("no socket"))?;
+    let line = Line::new(ours).map_err(transient("no socket"))?;
     let Some((shim, shim_args)) = options.shim_command.split_first() else {
         return Err(SpawnFailure::Permanent("the guard was started without a shim".into()));
     };
+    let needs_lease = workload.spec.partition == PartitionPolicy::Fence;
     // Of replicas that may run once only: where two may, neither is the last.
-    let left = (workload.spec.partition == PartitionPolicy::Fence)
+    let left = needs_lease
         .then(|| left::file(&options.state_folder, &workload.replica, workload.token, &container.name));
+    let launch = Launch {
+        command: container.command.iter().chain(&container.args).cloned().collect(),
+        environment: environment(options, setting.mark, workload, container, again),
+        left: left.as_ref().map(|file| file.as_os_str().as_encoded_bytes().to_vec()),
+        lease: needs_lease.then_some(setting.lease),
+    };
     let mut command = Command::new(shim);
     command
         .args(shim_args)
-        .args([&getpid().to_string(), "--"])
-        .args(container.command.iter().chain(&container.args))
+        .arg(init::ARGUMENT)
         .env_clear()
-        .envs(environment(options, mark, workload, container, again))
-        .envs(left.iter().map(|file| (ENV_CHECKPOINT_FILE, file)))
-        .stdin(Stdio::from(reporter))
-        .stdout(Stdio::from(copy()?))
-        .stderr(Stdio::from(copy()?))
+        .env(ENV_INIT, setting.mark.to_string())
+        .stdin(OwnedFd::from(theirs))
+        .stdout(in_memory(&launch).map_err(transient("no file in memory"))?)
+        .stderr(output.try_clone().map_err(transient("no pipe for its output"))?)
         .process_group(0);
     if let Some(folder) = &container.working_dir {
         if !std::path::Path::new(folder).is_dir() {
@@ -97,8 +116,23 @@ pub(super) fn spawn(
         }
         command.current_dir(folder);
     }
-    let child = command.spawn().map_err(|error| transient("its process cannot be made", error))?;
-    Ok(Spawned { pid: Pid::from_child(&child), report, left })
+    let own_namespace = setting.namespaces && !shares_pids(&workload.spec.pod_spec_json);
+    let child = if own_namespace { namespace::spawn(&mut command) } else { command.spawn() };
+    let init = Pid::from_child(&child.map_err(transient("its process cannot be made"))?);
+    Ok(Spawned { init, line, needs_lease, left })
+}
+
+/// A file and no pipe: a long launch would fill that, and the guard must not wait.
+fn in_memory(launch: &Launch) -> io::Result<File> {
+    let file = File::from(memfd_create("launch", MemfdFlags::CLOEXEC)?);
+    file.write_all_at(&encode(launch).map_err(io::Error::other)?, 0)?;
+    Ok(file)
+}
+
+/// A pod spec asks to see the processes of the machine, or of its other containers, by the fields of Kubernetes' `PodSpec`.
+fn shares_pids(pod_spec_json: &str) -> bool {
+    serde_json::from_str::<serde_json::Value>(pod_spec_json)
+        .is_ok_and(|pod| pod["hostPID"] == true || pod["shareProcessNamespace"] == true)
 }
 
 /// Checks what trying again cannot mend.
@@ -132,27 +166,27 @@ fn is_env(key: &str, value: &str) -> bool {
     !key.is_empty() && !key.contains(['=', '\0']) && !value.contains('\0')
 }
 
-fn environment<'a>(
-    options: &'a GuardOptions,
+fn environment(
+    options: &GuardOptions,
     mark: Uuid,
-    workload: &'a Workload,
-    container: &'a ContainerSpec,
+    workload: &Workload,
+    container: &ContainerSpec,
     again: bool,
-) -> BTreeMap<&'a OsStr, String> {
-    let mut all: BTreeMap<&OsStr, String> = BTreeMap::from([(OsStr::new("PATH"), PATH.to_owned())]);
-    all.extend(container.env.iter().map(|(key, value)| (OsStr::new(key.as_str()), value.clone())));
+) -> Vec<(String, String)> {
+    let mut all: BTreeMap<&str, String> = BTreeMap::from([("PATH", PATH.to_owned())]);
+    all.extend(container.env.iter().map(|(key, value)| (key.as_str(), value.clone())));
     // Ours last: a manifest cannot replace them.
     all.extend([
-        (OsStr::new("CODECO_GUARD"), mark.to_string()),
-        (OsStr::new(ENV_REPLICA), replica_label(&workload.replica)),
-        (OsStr::new("CODECO_CONTAINER"), container.name.clone()),
-        (OsStr::new("CODECO_INDEX"), workload.replica.index.to_string()),
-        (OsStr::new("CODECO_FENCING_TOKEN"), workload.token.to_string()),
-        (OsStr::new("CODECO_NODE"), options.node.clone()),
+        ("CODECO_GUARD", mark.to_string()),
+        (ENV_REPLICA, replica_label(&workload.replica)),
+        ("CODECO_CONTAINER", container.name.clone()),
+        ("CODECO_INDEX", workload.replica.index.to_string()),
+        ("CODECO_FENCING_TOKEN", workload.token.to_string()),
+        ("CODECO_NODE", options.node.clone()),
     ]);
-    if again && let Some(fresh) = all.get_mut(OsStr::new(ENV_CHECKPOINT_FRESH)) {
+    if again && let Some(fresh) = all.get_mut(ENV_CHECKPOINT_FRESH) {
         // It has run since.
         "false".clone_into(fresh);
     }
-    all
+    all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }

@@ -27,7 +27,7 @@ const DROPPED_MAX: usize = 10_000;
 /// How long a deletion waits for members to hear of it before people are told.
 const TOLD_AFTER: Micros = Micros::from_secs(10);
 
-/// What is known of the other members, as far as adoption goes.
+/// What is known of the other members.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Others {
     /// Members that are alive.
@@ -36,6 +36,10 @@ pub struct Others {
     pub keep: BTreeMap<AppUid, Vec<(MemberId, Epoch)>>,
     /// Members that operators have removed for good.
     pub forgotten: BTreeSet<MemberId>,
+    /// The hubs among the living: operators have them take applications over.
+    pub hubs: BTreeSet<MemberId>,
+    /// Applications that the living speak for.
+    pub claims: Vec<super::Claim>,
 }
 
 /// What is remembered of others.
@@ -143,12 +147,12 @@ impl Home {
 
     /// The records of an application come from its home: if that is another one under a higher epoch, this one gives up.
     pub(super) fn give_way(&mut self, app: AppUid, epoch: Epoch, records: &[u8], out: &mut Vec<HomeOutput>) {
-        // Only whoever was given a copy can have adopted it.
+        // Only a keeper can have adopted it, and only a hub have taken it over.
         let may = |own: &&App| {
             let adoptable = Adoptable::of(own);
             let known =
                 own.kept_by.contains_key(&epoch.owner) && adoptable.after.is_some() && !adoptable.fenced;
-            known && own.epoch < epoch && !own.retired
+            (known || self.watching.others.hubs.contains(&epoch.owner)) && own.epoch < epoch && !own.retired
         };
         let Some(own) = self.apps.get(&app).filter(may) else { return };
         let Ok(AppRecords(records)) = wire::decode(records) else { return };
@@ -186,7 +190,9 @@ impl Home {
             let acked = app.kept.acked.get(member).map(|(revision, _)| *revision);
             *member != own && acked.is_none_or(|revision| revision < least) && !forgotten.contains(member)
         };
-        given.filter(missing).chain(app.former.filter(|member| !forgotten.contains(member)))
+        given
+            .filter(missing)
+            .chain(app.former.filter(|member| !app.taken_over && !forgotten.contains(member)))
     }
 
     /// A home has its copy dropped.

@@ -6,6 +6,7 @@ use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::ChannelSpec;
 
 use super::constraints::leaders_of;
+use super::foreign::NUMBER_MAX;
 use super::{APPS_MAX, App, AppSpec, Home, HomeNote, HomeOutput, HomeRecord, Scope};
 
 /// What applying did.
@@ -35,6 +36,11 @@ pub enum ApplyError {
         /// Name.
         name: AppName,
     },
+    /// Its keepers are being asked.
+    #[error(
+        "the home has just started, and asks the members that keep copies whether its journal is up to date"
+    )]
+    InDoubt,
     /// The home is full.
     #[error("this hub already speaks for {APPS_MAX} applications; delete some, or apply to another hub")]
     Full,
@@ -73,26 +79,43 @@ impl Home {
             for service in &mut spec.services {
                 service.spec.generation = 1;
             }
-            let epoch = Epoch { number: 1, owner: self.config.id };
+            let epoch = self.first_epoch(wall);
             self.record(HomeRecord::Applied { app: uid, epoch, generation: 1, spec, created: wall }, out);
+            if let Some(app) = self.apps.get_mut(&uid) {
+                app.new_until = now + super::names::NEW_FOR;
+            }
             self.after_apply(now, uid, 1, out);
             return Ok(Applied { uid, generation: 1, created: true, changed: true });
         };
         if app.deleting {
             return Err(ApplyError::Deleting { namespace, name });
         }
+        if app.is_in_doubt() {
+            return Err(ApplyError::InDoubt);
+        }
         spec.context.uid = uid;
-        let generation = app.generation.saturating_add(1);
+        // A cluster may run a later specification than a restored journal knows.
+        let running = app.heard().into_iter().map(|(_, _, generation, ..)| generation).max();
+        let generation =
+            app.generation.max(running.filter(|number| *number < NUMBER_MAX).unwrap_or(0)).saturating_add(1);
         number_services(&app, &mut spec, generation);
         let same = spec.services == app.spec.services && spec.context == app.spec.context;
         if same {
             return Ok(Applied { uid, generation: app.generation, created: false, changed: false });
         }
+        self.unbound_the_unleased(uid, &spec, out);
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };
         self.record(record, out);
         self.after_apply(now, uid, generation, out);
         Ok(Applied { uid, generation, created: false, changed: true })
+    }
+
+    /// Above the epochs of deleted applications also where the clock was set back: one of them may have had this name.
+    fn first_epoch(&self, wall: WallTime) -> Epoch {
+        let dated = Epoch::first(wall, self.config.id);
+        let last = self.tombstones.iter().rfind(|(epoch, _)| epoch.owner == dated.owner);
+        last.map_or(dated, |(last, _)| dated.max(Epoch { number: last.number.saturating_add(1), ..last }))
     }
 
     fn after_apply(&mut self, now: BootTime, uid: AppUid, generation: u64, out: &mut Vec<HomeOutput>) {
@@ -168,6 +191,7 @@ impl Home {
             .iter()
             .filter(|(_, app)| {
                 app.deleting
+                    && !app.is_in_doubt()
                     && app.replicas.values().all(|r| r.mandate.is_none() && r.lost.is_empty())
                     && self.all_know_of_the_end(app)
             })

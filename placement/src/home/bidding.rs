@@ -139,6 +139,7 @@ impl Home {
             .iter()
             .filter(move |(key, replica)| {
                 replica.next_try <= now
+                    && !app.is_in_doubt()
                     && app.wants(&key.0, key.1)
                     && (replica.mandate.is_none() || self.wants_to_migrate(app, key))
             })
@@ -194,7 +195,9 @@ impl Home {
             .map(|(uid, _)| *uid)
             .collect();
         for uid in ripe {
-            let Some(bidding) = self.apps.get_mut(&uid).and_then(|app| app.bidding.take()) else { continue };
+            let Some(app) = self.apps.get_mut(&uid) else { continue };
+            let Some(bidding) = app.bidding.take() else { continue };
+            app.note_refused_name(now, &bidding);
             for key in &bidding.wanted {
                 self.decide_replica(now, uid, key, &bidding, out);
             }
@@ -268,6 +271,7 @@ impl Home {
     ) -> Vec<Site> {
         let declined = app.replicas.get(key).map(|r| &r.declined);
         let together = app.together(&key.0, bidding);
+        let veto = app.veto(now, replica, bidding);
         self.clusters
             .values()
             .map(|facts| {
@@ -300,6 +304,7 @@ impl Home {
                     (.., Some(BidLine { answer: Err(why), .. })) => other(why),
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
+                let barred = veto.clone().map(Obstacle::Other).or(barred);
                 let barred =
                     barred.or_else(|| self.cluster_obstacle(app, key, service, facts, bidding.is_plan()));
                 Site {

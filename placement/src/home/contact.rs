@@ -1,12 +1,14 @@
 //! Clusters that are not heard: what may run elsewhere, and which of two copies stays afterwards.
 
-use codeco_protocol::ids::{ClusterName, MemberId, ReplicaId};
+use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, OnReconnect, Scope};
+use super::{
+    App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, OnReconnect, Scope,
+};
 use crate::contact::HomeContact;
 
 /// What a cluster that has said nothing yet may need: nodes' leases far longer than the default.
@@ -55,7 +57,7 @@ impl Home {
     /// Mandates of clusters that have been silent for too long: the replica may go elsewhere.
     pub(super) fn declare_lost(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut records = Vec::new();
-        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting) {
+        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_in_doubt()) {
             for ((service, index), replica) in &app.replicas {
                 let Some(held) = &replica.mandate else { continue };
                 let Some(limit) = held.limit else { continue };
@@ -112,10 +114,55 @@ impl Home {
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));
     }
 
+    /// Called before `next` becomes the specification. Silence does not end a copy that was started without a lease, so a
+    /// service that becomes `fence` has no `lostAfter` until its cluster runs it as such.
+    pub(super) fn unbound_the_unleased(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
+        let Some(app) = self.apps.get(&uid) else { return };
+        let mut records = Vec::new();
+        for ((service, index), entry) in &app.replicas {
+            let fenced = next
+                .services
+                .iter()
+                .any(|s| s.name == *service && s.spec.partition == PartitionPolicy::Fence);
+            let turns = fenced && app.partition(service) == PartitionPolicy::Autonomous;
+            for held in entry.mandate.iter().chain(&entry.lost).filter(|held| turns && held.limit.is_some()) {
+                let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
+                records.push(HomeRecord::Bounded {
+                    replica,
+                    mandate: held.id,
+                    limit: None,
+                    grace: held.grace,
+                });
+            }
+        }
+        records.into_iter().for_each(|record| self.record(record, out));
+    }
+
+    /// Writes down clusters whose lead is heard for the first time.
+    pub(super) fn note_founded(&mut self, out: &mut Vec<HomeOutput>) {
+        if !self.config.remembers_clusters {
+            return;
+        }
+        let new =
+            self.clusters.values().filter(|facts| facts.reachable && !self.founded.contains(&facts.name));
+        for cluster in new.map(|facts| facts.name.clone()).collect::<Vec<_>>() {
+            self.record(HomeRecord::Founded { cluster, founded: true }, out);
+        }
+    }
+
+    /// A cluster has had a lead, and no operator has declared it lost since.
+    #[must_use]
+    pub fn is_founded(&self, cluster: &ClusterName) -> bool {
+        self.founded.contains(cluster)
+    }
+
     /// An operator's word: nothing runs in `cluster` any more, or what runs there does not count. Every mandate it has may
     /// be given to others. Returns how many there were.
     pub fn cluster_lost(&mut self, now: BootTime, cluster: &ClusterName, out: &mut Vec<HomeOutput>) -> usize {
-        let mut found = Vec::new();
+        if self.is_founded(cluster) {
+            self.record(HomeRecord::Founded { cluster: cluster.clone(), founded: false }, out);
+        }
+        let (mut found, mut unleased) = (Vec::new(), Vec::new());
         for (uid, app) in &self.apps {
             for ((service, index), replica) in &app.replicas {
                 let fenced = app.partition(service) == PartitionPolicy::Fence;
@@ -123,9 +170,16 @@ impl Home {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     found.push((id, held.id, fenced));
                 }
+                for held in
+                    replica.lost.iter().filter(|held| fenced && !held.recalling && held.cluster == *cluster)
+                {
+                    let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
+                    unleased.push(HomeRecord::Recalling { replica, mandate: held.id });
+                }
             }
         }
-        let count = found.len();
+        let count = found.len() + unleased.len();
+        unleased.into_iter().for_each(|record| self.record(record, out));
         for (replica, mandate, fenced) in found {
             self.lose(now, replica, mandate, cluster.clone(), fenced, out);
         }
@@ -196,7 +250,13 @@ impl Home {
 }
 
 impl App {
-    pub(super) fn partition(&self, service: &codeco_protocol::ids::ServiceName) -> PartitionPolicy {
+    /// The lost cluster that may run a replica as `autonomous`, if its service has become `fence` since.
+    pub(super) fn may_run_unleased(&self, service: &ServiceName, index: u32) -> Option<&ClusterName> {
+        let lost = self.replica(service, index)?.lost.iter().find(|held| !held.recalling)?;
+        (self.partition(service) == PartitionPolicy::Fence).then_some(&lost.cluster)
+    }
+
+    pub(super) fn partition(&self, service: &ServiceName) -> PartitionPolicy {
         let found = self.spec.services.iter().find(|s| s.name == *service);
         // What is not wanted any more is only ever taken back.
         found.map_or(PartitionPolicy::Fence, |s| s.spec.partition)

@@ -92,16 +92,19 @@ impl Home {
         self.part_again(now, out);
         let (resend, keepers) = (self.config.resend, &self.keepers);
         let mut due: Vec<(AppUid, Vec<MemberId>)> = Vec::new();
-        for (uid, app) in self.apps.iter_mut().filter(|(_, app)| !app.retired) {
+        for (uid, app) in self.apps.iter_mut().filter(|(_, app)| !app.retired && !app.is_in_doubt()) {
             let kept = &mut app.kept;
             if kept.next_send > now {
                 continue;
             }
             // Those who have an older copy first, so that there are no more of them than must be.
-            let known = keepers.iter().filter(|member| kept.acked.contains_key(member));
-            let fresh = keepers.iter().filter(|member| !kept.acked.contains_key(member));
+            let has_one =
+                |member: &&MemberId| kept.acked.contains_key(member) || app.given_to.contains(member);
+            let known = keepers.iter().filter(has_one);
+            let fresh = keepers.iter().filter(|member| !has_one(member));
             // The home before this one hears of it in any case: it gives up by that.
             let former = app.former.iter().filter(|member| !kept.acked.contains_key(member));
+            let former = former.filter(|member| !app.taken_over || keepers.contains(member));
             // And whoever could adopt it hears of its end.
             let ended = keepers.iter().filter(|member| app.deleting && app.kept_by.contains_key(member));
             let chosen = known.chain(fresh).take(KEEPERS).chain(former).chain(ended);
@@ -116,8 +119,16 @@ impl Home {
             }
         }
         for (uid, members) in due {
+            // A backup may be older than the first keeper, whose copy must not be overwritten unseen.
+            let asks_first = self.apps.get(&uid).is_some_and(|app| app.inherited && app.given_to.is_empty());
             self.note_keepers(uid, &members, out);
-            let Some(app) = self.apps.get(&uid) else { continue };
+            let Some(app) = self.apps.get_mut(&uid) else { continue };
+            if asks_first {
+                app.begin_inquiry();
+            }
+            if app.is_in_doubt() {
+                continue;
+            }
             let (epoch, revision) = (app.epoch, app.kept.revision);
             // One that is too large stays where it is: its home says that it is durable there alone.
             let Ok(records) = wire::encode(&AppRecords(self.records_of(uid))).map(Opaque) else { continue };
@@ -192,8 +203,13 @@ impl Home {
                     *known = (known.0.max(revision), known.1.max(has));
                 }
             }
+            M::AskCopy { app } => self.answer_inquiry(from, app, out),
+            M::CopyIs { app, answer } => self.hear_keeper(from, app, answer, out),
             M::Drop { app, epoch } if epoch.owner == from => {
-                if self.copies.get(&app).is_some_and(|copy| copy.epoch == epoch) {
+                // The copy may be from before its home raised its epoch, or before a hub took it over.
+                let succeeds =
+                    |known: Epoch| known.owner == from || self.watching.others.hubs.contains(&from);
+                if self.copies.get(&app).is_some_and(|copy| copy.epoch <= epoch && succeeds(copy.epoch)) {
                     self.record(HomeRecord::CopyDropped { app }, out);
                 }
                 self.note_dropped(app, epoch);
@@ -221,13 +237,16 @@ impl Home {
         }
     }
 
-    /// Writes down who may adopt an application before they are told of it.
+    /// Writes down the keepers of an application before they are told of it.
     fn note_keepers(&mut self, uid: AppUid, members: &[MemberId], out: &mut Vec<HomeOutput>) {
         for member in members {
             let Some(app) = self.apps.get(&uid) else { return };
-            let epoch = app.epoch;
+            let (epoch, is_new) = (app.epoch, !app.given_to.contains(member));
             if app.spec.context.demands.adopt_after.is_some() && app.kept_by.get(member) != Some(&epoch) {
                 self.record(HomeRecord::KeptBy { app: uid, member: *member, epoch }, out);
+            }
+            if is_new {
+                self.record(HomeRecord::GivenTo { app: uid, member: *member }, out);
             }
         }
     }
@@ -254,7 +273,7 @@ impl Home {
     pub(super) fn drop_copies(&mut self, now: BootTime, app: AppUid, out: &mut Vec<HomeOutput>) {
         let Some(gone) = self.apps.get(&app) else { return };
         let epoch = gone.epoch;
-        for to in gone.kept.acked.keys() {
+        for to in gone.kept.acked.keys().chain(&gone.given_to).collect::<BTreeSet<_>>() {
             out.push(HomeOutput::Send { to: *to, message: ControlMessage::Drop { app, epoch } });
             if self.partings.len() < PARTINGS_MAX {
                 self.partings.insert((app, *to), (epoch, now + PART_AGAIN));
@@ -264,6 +283,18 @@ impl Home {
 
     /// Repeats that to those who can be reached and have not said that they have done so.
     fn part_again(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+        // Partings do not outlive a restart, and a keeper's disk may go back: its own word shows a copy that is left.
+        for (app, holders) in self.watching.others.keep.iter().filter(|(app, _)| !self.apps.contains_key(app))
+        {
+            let Some(gone) = self.tombstones.of(*app).filter(|gone| gone.owner == self.config.id) else {
+                continue;
+            };
+            for (to, _) in holders.iter().filter(|(_, epoch)| *epoch == gone) {
+                if self.partings.len() < PARTINGS_MAX {
+                    self.partings.entry((*app, *to)).or_insert((gone, now + PART_AGAIN));
+                }
+            }
+        }
         let forgotten = &self.watching.others.forgotten;
         self.partings.retain(|(_, member), _| !forgotten.contains(member));
         for ((app, to), (epoch, next)) in &mut self.partings {

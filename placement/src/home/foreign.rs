@@ -35,6 +35,11 @@ fn is_plain(record: &HomeRecord) -> bool {
         | HomeRecord::Deleting { .. } => true,
         HomeRecord::Removed { .. }
         | HomeRecord::Left { .. }
+        | HomeRecord::GivenTo { .. }
+        | HomeRecord::Restored { .. }
+        | HomeRecord::TakenOver { .. }
+        | HomeRecord::Tombstone { .. }
+        | HomeRecord::Founded { .. }
         | HomeRecord::ClusterDrained { .. }
         | HomeRecord::Reconciled { .. }
         | HomeRecord::Copied { .. }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId};
-use codeco_protocol::messages::{ControlMessage, Leaving, RunPhase};
+use codeco_protocol::messages::{ControlMessage, Leaving, NAME_TAKEN, RunPhase};
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 
@@ -54,7 +54,7 @@ impl Home {
     pub(super) fn repeat_offers(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
         let soonest = now + Micros(self.config.resend.0 / 6);
-        for (uid, app) in self.apps.range(scope) {
+        for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.is_in_doubt()) {
             for ((service, index), replica) in &app.replicas {
                 for held in replica.mandate.iter().chain(&replica.lost) {
                     let answered = held.accepted.is_some();
@@ -210,7 +210,9 @@ impl Home {
         (declined, left): (Option<String>, Option<Checkpoint>),
         out: &mut Vec<HomeOutput>,
     ) {
-        let pause = now + self.config.decline_pause;
+        // A name may be free again at any moment, and the next bids say whether it is.
+        let is_taken = declined.as_ref().is_some_and(|why| why.starts_with(NAME_TAKEN));
+        let pause = now + if is_taken { ASK_SOON } else { self.config.decline_pause };
         let Some(held) = self.mandate_mut(replica, mandate) else {
             // Its node was silent when the mandate came back: it counts for as long as nobody else is given the replica.
             let entry = self.replica_mut(replica).filter(|entry| entry.newest().is_none());

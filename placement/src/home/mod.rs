@@ -10,10 +10,15 @@ mod constraints;
 mod contact;
 mod copies;
 mod foreign;
+mod inquiry;
 mod mandates;
+mod names;
 mod plan;
 mod record;
 mod rollout;
+mod strays;
+mod take_over;
+mod tombstones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -37,14 +42,18 @@ use super::decision::Decision;
 use super::mandate::MandateRule;
 use codeco_protocol::api::OnReconnect;
 use mandates::Answer;
+use strays::Holding;
 
 pub use adoption::{Adoptable, Others};
 pub use apply::{Applied, ApplyError, DeleteError};
 pub use constraints::UplinkShare;
 pub use copies::{AppRecords, Copy, Heard, KEEPERS};
+pub use inquiry::INQUIRY_MAX;
+pub use names::Claim;
 pub use plan::{PLANS_MAX, Plan, PlanAction, Planned};
 pub use record::HomeRecord;
 pub use rollout::{Pick, Progress};
+pub use take_over::TakeOverError;
 
 /// Most applications of one home.
 pub const APPS_MAX: usize = 10_000;
@@ -68,6 +77,8 @@ pub struct HomeConfig {
     pub first_revision: u64,
     /// What is added to the time a cluster may be silent.
     pub patience: Patience,
+    /// Founded clusters are written down: for hubs, which give out the tokens that found one.
+    pub remembers_clusters: bool,
 }
 
 impl HomeConfig {
@@ -82,6 +93,7 @@ impl HomeConfig {
             decline_pause: Micros::from_secs(5),
             seed,
             first_revision: 0,
+            remembers_clusters: false,
             patience: Patience { drift_ppm: 10_000, margin: Micros::from_secs(1) },
         }
     }
@@ -236,6 +248,12 @@ pub enum HomeNote {
     EndWaits(AppUid, AppName, Vec<MemberId>),
     /// Another home speaks for an application of this one.
     GaveUp(AppUid, AppName, Epoch),
+    /// An application is deleted, because another home has an earlier one of its name.
+    GaveWay(AppUid, Claim),
+    /// The journal knew less of an application than a keeper or a lead.
+    CaughtUp(AppUid, AppName),
+    /// By an operator's word this home speaks for an application that was under that epoch.
+    TookOver(AppUid, AppName, Epoch),
 }
 
 /// A mandate, from the home's side.
@@ -339,6 +357,19 @@ pub struct App {
     pub kept_by: BTreeMap<MemberId, Epoch>,
     /// Whether another home speaks for it now, and this one only takes back what that one does not know of.
     pub retired: bool,
+    /// All members that were given a copy: a home that starts asks them.
+    given_to: BTreeSet<MemberId>,
+    inquiry: Option<inquiry::Inquiry>,
+    /// It comes from a journal or a copy, which may lack mandates.
+    inherited: bool,
+    /// An operator has made this its home.
+    taken_over: bool,
+    /// Another application of its name, and since when that is heard of.
+    rival: Option<(Claim, BootTime)>,
+    /// A lead has said that the name is taken, in these words; and until when that holds for all replicas.
+    name_refused: Option<(String, BootTime)>,
+    /// Until then it counts as just created.
+    new_until: BootTime,
 }
 
 /// Which applications are looked at.
@@ -368,6 +399,13 @@ pub struct Home {
     watching: adoption::Watching,
     /// When all applications are looked at again.
     looks_at: BootTime,
+    tombstones: tombstones::Tombstones,
+    /// Clusters that have had a lead, and were not declared lost since.
+    founded: BTreeSet<ClusterName>,
+    /// Time of the next questions to keepers.
+    asks_at: BootTime,
+    /// Time of the next word to leads about applications taken over.
+    announces_at: BootTime,
 }
 
 impl Home {
@@ -389,6 +427,10 @@ impl Home {
             brake: brake::HomeBrake::default(),
             watching: adoption::Watching::default(),
             looks_at: BootTime(0),
+            tombstones: tombstones::Tombstones::default(),
+            founded: BTreeSet::new(),
+            asks_at: BootTime(0),
+            announces_at: BootTime(0),
         };
         for record in records {
             home.replay(record);
@@ -397,6 +439,8 @@ impl Home {
             // Nothing has been sent in this life, and its first revision is above those of all earlier ones.
             app.kept.revision = home.config.first_revision;
             app.kept.specified = home.config.first_revision;
+            app.inherited = true;
+            app.begin_inquiry();
         }
         home.match_replicas();
         home
@@ -440,6 +484,7 @@ impl Home {
             M::Accepted { replica, .. }
             | M::Declined { replica, .. }
             | M::Returned { replica, .. }
+            | M::Holds { replica, .. }
             | M::HandedBack { replica, .. } => Some(replica.app),
             M::Bid { request, .. } => {
                 let is_asked =
@@ -452,12 +497,18 @@ impl Home {
 
     fn take(&mut self, now: BootTime, input: HomeInput, out: &mut Vec<HomeOutput>) {
         match input {
-            HomeInput::Clusters(list) => self.see_clusters(now, list),
+            HomeInput::Clusters(list) => {
+                self.see_clusters(now, list);
+                self.note_founded(out);
+            }
             HomeInput::Message { from, cluster, message } => {
                 self.handle_message(now, from, &cluster, message, out);
             }
             HomeInput::Keepers(members) => self.keepers = members,
-            HomeInput::Others(others) => self.see_others(now, others),
+            HomeInput::Others(others) => {
+                self.see_others(now, others);
+                self.settle_names(now, out);
+            }
             HomeInput::Copy { from, message } => self.handle_copy(now, from, message, out),
             HomeInput::Tick => {}
         }
@@ -482,6 +533,10 @@ impl Home {
             M::Accepted { term, mandate, replica, generation, node, token, run, leaving, number, uplink }
                 if term.owner == from =>
             {
+                self.learn_mandate(
+                    &Holding { cluster, term, epoch: token.epoch, mandate, replica: &replica },
+                    out,
+                );
                 let accepted = (generation, node, token);
                 let answer = Answer { accepted, run, leaving, told: (term, number), uplink };
                 self.handle_accepted(now, cluster, mandate, &replica, answer, out);
@@ -495,6 +550,11 @@ impl Home {
             M::HandedBack { term, mandate, replica, declined, checkpoint, .. } if term.owner == from => {
                 let with = (declined, Some(checkpoint));
                 self.handle_handed_back(now, cluster, term, mandate, &replica, with, out);
+            }
+            M::Holds { term, epoch, mandate, replica } if term.owner == from => {
+                let holding = Holding { cluster, term, epoch, mandate, replica: &replica };
+                self.learn_mandate(&holding, out);
+                self.recall_if_void(&holding, out);
             }
             M::Watch { nonce, term, allowance } if term.owner == from => {
                 self.handle_watch(now, from, cluster, (nonce, term, allowance), out);
@@ -513,6 +573,8 @@ impl Home {
 
     fn work(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         self.looks_at = now + self.config.resend;
+        self.inquire(now, out);
+        self.announce_take_overs(now, out);
         self.adopt_orphans(now, out);
         self.assume_contact(now);
         self.look_at(now, ALL, out);
@@ -549,7 +611,8 @@ impl Home {
     pub fn find(&self, namespace: &Namespace, name: &AppName) -> Option<(AppUid, &App)> {
         self.apps()
             .filter(|(_, app)| !app.retired)
-            .find(|(_, app)| app.spec.context.namespace == *namespace && app.spec.context.name == *name)
+            .filter(|(_, app)| app.spec.context.namespace == *namespace && app.spec.context.name == *name)
+            .min_by_key(|(_, app)| app.deleting)
     }
 
     /// When [`HomeInput::Tick`] is due next.

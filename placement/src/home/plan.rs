@@ -91,20 +91,7 @@ impl Home {
         spec.context.uid = uid;
         let mut app = match &before {
             Some((_, app)) => app.clone(),
-            None => App {
-                epoch: Epoch { number: 1, owner: self.config.id },
-                generation: 0,
-                spec: spec.clone(),
-                created: WallTime(0),
-                deleting: false,
-                replicas: BTreeMap::new(),
-                former: None,
-                retired: false,
-                kept_by: Default::default(),
-                bidding: None,
-                held_back: None,
-                kept: Default::default(),
-            },
+            None => App::new(Epoch { number: 1, owner: self.config.id }, spec.clone(), WallTime(0), 0),
         };
         let generation = app.generation.saturating_add(1);
         super::apply::number_services(&app, &mut spec, generation);

@@ -172,6 +172,41 @@ pub enum HomeRecord {
         /// What a copy has left.
         checkpoint: Checkpoint,
     },
+    /// A member is given a copy.
+    GivenTo {
+        /// The application.
+        app: AppUid,
+        /// The keeper.
+        member: MemberId,
+    },
+    /// A keeper's copy replaces all that the journal says of an application.
+    Restored {
+        /// The application.
+        app: AppUid,
+        /// This home's right: above the copy's if an operator has it taken over.
+        epoch: Epoch,
+        /// The copy.
+        records: Opaque,
+    },
+    /// An application was taken over, as a snapshot tells it.
+    TakenOver {
+        /// The application.
+        app: AppUid,
+    },
+    /// An application is gone, as a snapshot tells it.
+    Tombstone {
+        /// The application.
+        app: AppUid,
+        /// Its last epoch.
+        epoch: Epoch,
+    },
+    /// A cluster has an electorate, or is lost by an operator's word.
+    Founded {
+        /// The cluster.
+        cluster: ClusterName,
+        /// Which of both.
+        founded: bool,
+    },
 }
 
 impl HomeRecord {
@@ -195,6 +230,11 @@ impl HomeRecord {
             // The members that keep copies never place it.
             Self::Removed { .. }
             | Self::Left { .. }
+            | Self::GivenTo { .. }
+            | Self::Restored { .. }
+            | Self::TakenOver { .. }
+            | Self::Tombstone { .. }
+            | Self::Founded { .. }
             | Self::ClusterDrained { .. }
             | Self::Copied { .. }
             | Self::CopyDropped { .. } => None,
@@ -209,20 +249,10 @@ impl Home {
         }
         match record {
             HomeRecord::Applied { app, epoch, generation, spec, created } => {
-                let entry = self.apps.entry(*app).or_insert_with(|| App {
-                    epoch: *epoch,
-                    generation: *generation,
-                    spec: spec.clone(),
-                    created: *created,
-                    deleting: false,
-                    replicas: std::collections::BTreeMap::new(),
-                    bidding: None,
-                    held_back: None,
-                    former: None,
-                    kept_by: std::collections::BTreeMap::new(),
-                    retired: false,
-                    kept: super::copies::Kept { revision: self.config.first_revision, ..Default::default() },
-                });
+                let entry = self
+                    .apps
+                    .entry(*app)
+                    .or_insert_with(|| App::new(*epoch, spec.clone(), *created, self.config.first_revision));
                 entry.kept.next_send = BootTime(0);
                 entry.kept.specified = entry.kept.revision;
                 entry.epoch = *epoch;
@@ -235,7 +265,27 @@ impl Home {
                 }
             }
             HomeRecord::Removed { app } => {
-                self.apps.remove(app);
+                if let Some(gone) = self.apps.remove(app).filter(|gone| !gone.retired) {
+                    self.tombstones.add(*app, gone.epoch);
+                }
+            }
+            HomeRecord::Tombstone { app, epoch } => self.tombstones.add(*app, *epoch),
+            HomeRecord::Restored { app, epoch, records } => self.replay_restored(*app, *epoch, records),
+            HomeRecord::GivenTo { app, member } => {
+                if let Some(app) = self.apps.get_mut(app) {
+                    app.given_to.insert(*member);
+                }
+            }
+            HomeRecord::TakenOver { app } => {
+                if let Some(app) = self.apps.get_mut(app) {
+                    app.taken_over = true;
+                }
+            }
+            HomeRecord::Founded { cluster, founded: true } => {
+                self.founded.insert(cluster.clone());
+            }
+            HomeRecord::Founded { cluster, founded: false } => {
+                self.founded.remove(cluster);
             }
             HomeRecord::Mandated { replica, mandate, cluster } => {
                 let Some(app) = self.apps.get_mut(&replica.app) else { return };
@@ -344,7 +394,9 @@ impl Home {
             }
             HomeRecord::Retired { app, common } => self.replay_retirement(*app, common),
             HomeRecord::CopyDropped { app } => {
-                self.copies.remove(app);
+                if let Some(gone) = self.copies.remove(app) {
+                    self.tombstones.add(*app, gone.epoch);
+                }
             }
             HomeRecord::Left { replica, mandate, checkpoint } => {
                 if let Some(entry) = self.replica_mut(replica) {
@@ -376,8 +428,15 @@ impl Home {
         let drained =
             |cluster: &ClusterName| HomeRecord::ClusterDrained { cluster: cluster.clone(), drained: true };
         let mut records: Vec<HomeRecord> = self.drained.iter().map(drained).collect();
+        records.extend(
+            self.founded.iter().cloned().map(|cluster| HomeRecord::Founded { cluster, founded: true }),
+        );
+        records.extend(self.tombstones.iter().map(|(epoch, app)| HomeRecord::Tombstone { app, epoch }));
         for (uid, app) in &self.apps {
             records.extend(self.records_of(*uid));
+            records
+                .extend(app.given_to.iter().map(|member| HomeRecord::GivenTo { app: *uid, member: *member }));
+            records.extend(app.taken_over.then_some(HomeRecord::TakenOver { app: *uid }));
             records.extend(app.replicas.iter().filter_map(|((service, index), entry)| {
                 let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
                 let (mandate, checkpoint) = entry.left.clone()?;
@@ -394,35 +453,7 @@ impl Home {
     /// The records that stand for one application; none if it is not known.
     #[must_use]
     pub fn records_of(&self, uid: AppUid) -> Vec<HomeRecord> {
-        let mut records = Vec::new();
-        if let Some(app) = self.apps.get(&uid) {
-            records.push(HomeRecord::Applied {
-                app: uid,
-                epoch: app.epoch,
-                generation: app.generation,
-                spec: app.spec.clone(),
-                created: app.created,
-            });
-            for ((service, index), entry) in &app.replicas {
-                let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
-                snapshot_replica(&replica, entry, &mut records);
-            }
-            let kept_by = app.kept_by.iter();
-            records.extend(kept_by.map(|(member, epoch)| HomeRecord::KeptBy {
-                app: uid,
-                member: *member,
-                epoch: *epoch,
-            }));
-            if app.former.is_some() {
-                records.push(HomeRecord::Succeeds { app: uid, former: app.former });
-            }
-            if app.retired {
-                records.push(HomeRecord::Retired { app: uid, common: Vec::new() });
-            } else if app.deleting {
-                records.push(HomeRecord::Deleting { app: uid });
-            }
-        }
-        records
+        self.apps.get(&uid).map(|app| app.records(uid)).unwrap_or_default()
     }
 
     /// An application of another home, from the records that stand for it and what that home last heard of its copies.
@@ -443,6 +474,63 @@ impl Home {
             }
         }
         Some(app)
+    }
+}
+
+impl App {
+    pub(super) fn new(epoch: Epoch, spec: AppSpec, created: WallTime, revision: u64) -> Self {
+        Self {
+            epoch,
+            generation: 0,
+            spec,
+            created,
+            deleting: false,
+            replicas: std::collections::BTreeMap::new(),
+            bidding: None,
+            held_back: None,
+            former: None,
+            kept_by: std::collections::BTreeMap::new(),
+            retired: false,
+            given_to: std::collections::BTreeSet::new(),
+            inquiry: None,
+            inherited: false,
+            taken_over: false,
+            rival: None,
+            name_refused: None,
+            new_until: BootTime(0),
+            kept: super::copies::Kept { revision, ..Default::default() },
+        }
+    }
+
+    /// The records that stand for it. Keepers of the version before read them too.
+    pub(super) fn records(&self, uid: AppUid) -> Vec<HomeRecord> {
+        let mut records = Vec::new();
+        records.push(HomeRecord::Applied {
+            app: uid,
+            epoch: self.epoch,
+            generation: self.generation,
+            spec: self.spec.clone(),
+            created: self.created,
+        });
+        for ((service, index), entry) in &self.replicas {
+            let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
+            snapshot_replica(&replica, entry, &mut records);
+        }
+        let kept_by = self.kept_by.iter();
+        records.extend(kept_by.map(|(member, epoch)| HomeRecord::KeptBy {
+            app: uid,
+            member: *member,
+            epoch: *epoch,
+        }));
+        if self.former.is_some() {
+            records.push(HomeRecord::Succeeds { app: uid, former: self.former });
+        }
+        if self.retired {
+            records.push(HomeRecord::Retired { app: uid, common: Vec::new() });
+        } else if self.deleting {
+            records.push(HomeRecord::Deleting { app: uid });
+        }
+        records
     }
 }
 

@@ -148,6 +148,8 @@ impl Home {
         let held = app.replica(&replica.service, replica.index).and_then(|r| r.mandate.as_ref());
         let (Some(service), Some(held)) = (service, held) else { return nothing };
         match (&held.accepted, held.rolling) {
+            // The first copy with a lease waits for the end of one without in a lost cluster.
+            _ if app.may_run_unleased(&replica.service, replica.index).is_some() => nothing,
             // One that is to go to another cluster stays as it is until that has been found.
             (Some(_), Some(_)) if self.is_misplaced(app, &(replica.service.clone(), replica.index), held) => {
                 nothing

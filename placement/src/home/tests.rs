@@ -403,6 +403,35 @@ fn home_given_a_new_specification_offers_the_same_mandate_with_a_newer_generatio
 }
 
 #[test]
+fn home_refused_the_name_of_one_replica_offers_none_of_a_new_application() {
+    let mut play = Play::new();
+    let mut asked = play.apply(app(2, 100));
+    let (lead, M::BidRequest { request, demands, .. }) = asked.remove(0) else { panic!("{asked:?}") };
+    let lines =
+        vec![BidLine { answer: Err(codeco_protocol::messages::NAME_TAKEN.into()), ..no_room(&demands[0]) }];
+    play.hear(lead, M::Bid { request, term: term(1, lead), cluster: cluster(lead), lines });
+    assert_eq!(offers(&play.bids(&asked, EAST)), []);
+    for (seconds, offered) in [(1, 0), (10, 2)] {
+        let asked = play.waits(Micros::from_secs(seconds));
+        assert_eq!(offers(&play.bids(&asked, EAST)).len(), offered);
+    }
+}
+
+#[test]
+fn restored_home_stops_no_replica_that_was_added_since_its_backup() {
+    let mut play = Play::placed(2);
+    let lead = play.holder(1);
+    play.apply(app(1, 100));
+    play.returned(lead, 1);
+    let mut restored = Play::on(play.journal.clone());
+    let epoch = restored.home.apps().next().unwrap().1.epoch;
+    let holds =
+        |mandate| M::Holds { term: term(1, lead), epoch, mandate: MandateId(mandate), replica: replica(1) };
+    assert!(recalls(&restored.hear(lead, holds(2))).is_empty());
+    assert_eq!(recalls(&restored.hear(lead, holds(1))), [1], "that one was given back");
+}
+
+#[test]
 fn home_never_gives_a_mandate_number_twice() {
     let mut play = Play::placed(1);
     play.returned(EAST, 0);

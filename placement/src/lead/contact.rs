@@ -7,6 +7,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
+use crate::attempt::Stage;
 
 /// Longest pause between two questions to a home.
 const PAUSE_MAX: Micros = Micros::from_secs(1);
@@ -20,12 +21,16 @@ pub(super) enum Standing {
     Allowed,
     /// A lead that has just taken office has asked, and waits a moment: it grants nothing and stops nothing.
     Awaited,
-    /// Too long ago.
+    /// Too long ago, or not since a cold start.
     Over,
 }
 
 impl Lead {
     pub(super) fn standing(&self, now: BootTime, m: &Mandate) -> Standing {
+        // A copy that was started without a lease runs on by that rule: only the next one waits.
+        if m.unconfirmed && (m.placed_fenced || !matches!(m.stage, Stage::Held(_))) {
+            return Standing::Over;
+        }
         let Some(limit) = m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence) else {
             return Standing::Allowed;
         };
@@ -66,7 +71,7 @@ impl Lead {
             let nonce = self.next_nonce;
             if self.contacts.entry(home).or_default().ask(now, nonce, pause) {
                 self.next_nonce += 1;
-                let allowance = Micros(self.config.lease.wait_out().0 + self.config.resend.0);
+                let allowance = Micros(self.lease_in_force().wait_out().0 + self.config.resend.0);
                 self.send(home, ControlMessage::Watch { nonce, term: self.term, allowance }, out);
             }
         }
@@ -102,7 +107,7 @@ impl Lead {
         }
         if self.contacts.get_mut(&from).is_some_and(|contact| contact.answered(nonce)) {
             self.mandates.each_awake(|replica, m| {
-                if m.home.owner == from && std::mem::take(&mut m.suspended) {
+                if m.home.owner == from && !m.unconfirmed && std::mem::take(&mut m.suspended) {
                     m.next_try = now;
                     out.push(LeadOutput::Note(LeadNote::HomeHeard(replica.clone())));
                 }
@@ -115,6 +120,8 @@ impl Lead {
         let over: Vec<ReplicaId> = self
             .mandates
             .awake()
+            // A node that has yet to report may confirm it.
+            .filter(|(_, m)| self.ready || !m.unconfirmed)
             .filter(|(_, m)| !m.suspended && self.standing(now, m) == Standing::Over)
             .map(|(replica, _)| replica.clone())
             .collect();
@@ -127,8 +134,11 @@ impl Lead {
                 m.stage.close();
                 m.stage.adopt(outgoing.placement);
             }
-            if m.stage.close() {
-                m.next_send = now;
+            let closes = m.stage.close();
+            m.next_send = now;
+            if m.unconfirmed {
+                out.push(LeadOutput::Note(LeadNote::AwaitsHome(replica)));
+            } else if closes {
                 out.push(LeadOutput::Note(LeadNote::HomeLost(replica)));
             }
         }

@@ -103,6 +103,18 @@ impl Lead {
         }
     }
 
+    /// A mandate that comes without a reference gets the one that came here too late for its home.
+    pub(super) fn inherit_left(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        let Some(home) = self.mandates.get(replica).filter(|m| m.left.is_none()).map(|m| m.epoch.owner)
+        else {
+            return;
+        };
+        if let Some(left) = self.handed_back.get(&(replica.clone(), home)).and_then(|back| back.left.clone())
+        {
+            self.record(left.outlived().record(replica, home), out);
+        }
+    }
+
     /// The copy under `token` is about to be told what there is. That is written down first: it may leave nothing.
     pub(super) fn hand_over(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(replica) else { return };

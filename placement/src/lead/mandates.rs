@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use codeco_protocol::ids::{AppUid, NodeId, ReplicaId};
-use codeco_protocol::messages::Leaving;
+use codeco_protocol::ids::{AppName, AppUid, Namespace, NodeId, ReplicaId};
+use codeco_protocol::messages::{AppContext, Leaving};
 use codeco_protocol::units::BitsPerSecond;
 
 use super::constraints::copies_of;
@@ -25,6 +25,8 @@ pub(super) struct Mandates {
     awake: BTreeMap<AppUid, Replicas>,
     resting: BTreeMap<AppUid, Replicas>,
     len: usize,
+    /// Applications by name, and the number of their mandates.
+    names: BTreeMap<(Namespace, AppName, AppUid), usize>,
     /// Applications that have only such.
     at_rest: BTreeMap<AppUid, Sums>,
     /// What these have reserved on the links of nodes.
@@ -59,7 +61,7 @@ impl Mandate {
             && self.gives_way.is_none()
             // Its home is asked again and again whether it is there.
             && self.spec.lost_after.is_none()
-            && !(self.recalled || self.suspended || self.is_outdated())
+            && !(self.recalled || self.suspended || self.unconfirmed || self.unleased || self.is_outdated())
     }
 }
 
@@ -86,6 +88,18 @@ impl Mandates {
     pub(super) fn of_app(&self, app: AppUid) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
         let [awake, resting] = [&self.awake, &self.resting].map(|apps| apps.get(&app).into_iter().flatten());
         in_order(awake, resting)
+    }
+
+    /// Those for the same service and index of other applications with the same name.
+    pub(super) fn namesakes(
+        &self,
+        replica: &ReplicaId,
+        context: &AppContext,
+    ) -> impl Iterator<Item = &Mandate> {
+        let key = |uid| (context.namespace.clone(), context.name.clone(), AppUid(uid));
+        let apps = self.names.range(key(0)..=key(u128::MAX)).map(|((.., app), _)| *app);
+        apps.filter(|app| *app != replica.app)
+            .filter_map(|app| self.get(&ReplicaId { app, ..replica.clone() }))
     }
 
     /// Those that may not be at rest, in the order of replicas.
@@ -119,6 +133,7 @@ impl Mandates {
 
     pub(super) fn insert(&mut self, replica: &ReplicaId, mandate: Mandate) {
         self.remove(replica);
+        *self.names.entry(name_of(replica, &mandate)).or_default() += 1;
         self.awake_of(replica.app).insert(replica.clone(), mandate);
         self.len += 1;
     }
@@ -127,6 +142,11 @@ impl Mandates {
         self.wake(replica);
         let removed = self.awake.get_mut(&replica.app)?.remove(replica)?;
         self.len -= 1;
+        let name = name_of(replica, &removed);
+        match self.names.get_mut(&name) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(self.names.remove(&name)),
+        }
         Some(removed)
     }
 
@@ -213,6 +233,10 @@ impl Mandates {
         }
         reserved
     }
+}
+
+fn name_of(replica: &ReplicaId, m: &Mandate) -> (Namespace, AppName, AppUid) {
+    (m.spec.namespace.clone(), m.spec.app.clone(), replica.app)
 }
 
 /// Two that are in the order of replicas, as one that is.

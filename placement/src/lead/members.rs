@@ -1,7 +1,9 @@
 //! Nodes of the cluster: enrolment, leases, reports, loss and return.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
-use codeco_protocol::messages::{ControlMessage, Held, HeldBrief, HeldPhase, NodeFacts, Replace, Told};
+use codeco_protocol::messages::{
+    ControlMessage, Held, HeldBrief, HeldPhase, NodeFacts, Replace, RunPhase, Told,
+};
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
@@ -169,6 +171,7 @@ impl Lead {
             self.mandates.wake_those(is_there);
         }
         member.facts = facts.or(member.facts.take());
+        let is_new_life = member.told.life != told.life;
         member.told = told;
         member.heard = Some(now);
         member.refused_with = None;
@@ -176,7 +179,16 @@ impl Lead {
             let held = held.into_iter().map(|h| (h.replica.clone(), h)).collect();
             let before = std::mem::replace(&mut member.held, held);
             let listed = |of: &HeldBrief| member.held.get(&of.replica).is_some_and(|h| h.token == of.token);
-            before.values().filter(|of| !listed(of)).for_each(|of| self.mandates.wake(&of.replica));
+            for gone in before.values().filter(|of| !listed(of)) {
+                // Changing it also wakes it.
+                let Some(m) = self.mandates.get_mut(&gone.replica) else { continue };
+                let was_held = gone.phase != HeldPhase::Reserved
+                    && m.stage.placement().is_some_and(|p| p.token == gone.token);
+                if is_new_life && was_held && m.spec.partition == PartitionPolicy::Fence {
+                    m.twin_until =
+                        member.lease.waited_out_at(&self.config.lease).max(self.inherited_leases_end);
+                }
+            }
         }
         for (replica, brief) in &member.held {
             self.mandates.tell(replica, |mandate| {
@@ -203,7 +215,7 @@ impl Lead {
             .iter()
             .filter_map(|(replica, m)| {
                 let p = m.stage.placement()?;
-                (p.node == node && p.token.term < self.term && !listed(p.token))
+                (p.node == node && p.token.term < self.term && !listed(p.token) && now >= m.twin_until)
                     .then(|| (replica.clone(), p.token))
             })
             .collect();
@@ -268,6 +280,8 @@ impl Lead {
                 },
                 out,
             );
+            // A promise that only a node's disk knows of may be a snapshot's.
+            self.doubt(&replica, out);
         }
         if phase == HeldPhase::Committed {
             self.make_way_for_later(&replica, token, out);
@@ -277,6 +291,7 @@ impl Lead {
         let known = mandate.stage.placement().is_some_and(|p| p.token == token);
         if same && mandate.stage.adopt(Placement { token, node, incarnation }) && !known {
             mandate.placed_generation = copy.spec.generation;
+            mandate.placed_fenced = copy.spec.partition == PartitionPolicy::Fence;
             mandate.placed_resources = copy.spec.resources.clone();
             self.reserve_for_adopted(&replica, out);
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };
@@ -286,10 +301,16 @@ impl Lead {
             mandate.idle_since = None;
             mandate.adrift = false;
             mandate.last = Some(Placement { token, node, incarnation });
+            if run == RunPhase::Waiting && mandate.unconfirmed {
+                mandate.returns_to = Some(node);
+            }
             if phase == HeldPhase::Stopping {
                 // It may run until the node has proven its end; until then it goes nowhere else.
                 mandate.stage.close();
                 mandate.next_send = now;
+            }
+            if run != RunPhase::Waiting && copy.spec.partition == PartitionPolicy::Fence {
+                self.confirm(now, &replica, out);
             }
             if self.is_owed(node, &replica, token) {
                 self.record(LeadRecord::Settled { node, replica: replica.clone() }, out);
@@ -371,6 +392,7 @@ impl Lead {
                 || m.recalled
                 || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.run))
                 || (m.epoch, m.mandate) != (token.epoch, token.mandate)
+                || ((!self.ready || m.stage.placement().is_some()) && self.waits_for_a_lease(replica, token))
         })
     }
 
@@ -435,6 +457,7 @@ impl Lead {
         self.mandates.each_awake(|replica, mandate| {
             if let Stage::Held(p) = mandate.stage
                 && p.node == node
+                && now >= mandate.twin_until
                 && member.held.get(replica).is_none_or(|h| h.token != p.token)
             {
                 if p.token.term < self.term {
@@ -470,6 +493,7 @@ impl Lead {
         let lost: Vec<NodeId> = self
             .members
             .iter()
+            .filter(|_| now >= self.inherited_leases_end)
             .filter(|(_, member)| !member.lost && member.lease.is_waited_out(now, &self.config.lease))
             // One that has just reported is about to ask for a lease: it is there.
             .filter(|(_, member)| {
@@ -493,7 +517,7 @@ impl Lead {
         let config = self.config.lease;
         let present = self.members.values().filter(|member| !member.lost);
         let next = present.map(|member| member.lease.waited_out_at(&config)).min();
-        self.loses_at = next.unwrap_or(now + config.wait_out());
+        self.loses_at = next.unwrap_or(now + config.wait_out()).max(self.inherited_leases_end);
         self.look_at_brake(now, out);
     }
 

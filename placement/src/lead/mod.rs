@@ -7,14 +7,18 @@
 
 mod answers;
 mod brake;
+mod cold;
 mod constraints;
 mod contact;
 mod foreseen;
 mod forget;
 mod handover;
+mod in_force;
 mod links;
 mod mandates;
+mod marks;
 mod members;
+mod names;
 mod offers;
 mod placing;
 mod preempt;
@@ -111,6 +115,8 @@ impl LeadConfig {
 pub enum LeadInput {
     /// Begin (again) under a term that was won; one that is not above every known one is ignored.
     TakeOffice(Term),
+    /// The same for a member that has seen no term since it started: the whole cluster may have been off.
+    TakeOfficeCold(Term),
     /// The lead's own right to act, as the election grants it.
     OwnLease(BootTime),
     /// A control message of an authenticated member: a node of this cluster, or a home.
@@ -185,6 +191,10 @@ pub enum LeadNote {
     Ignored(String),
     /// A copy is stopped because its home has been silent for as long as it may be.
     HomeLost(ReplicaId),
+    /// After a cold start a replica waits for its home.
+    AwaitsHome(ReplicaId),
+    /// A replica that has become `fence` waits for a lost node, which may run it without a lease.
+    AwaitsNode(ReplicaId, NodeName),
     /// The home is heard again: the replica may run.
     HomeHeard(ReplicaId),
     /// Most nodes went missing at once: what was left behind there waits for them.
@@ -218,7 +228,7 @@ pub struct Member {
     /// When that was.
     lost_since: Option<BootTime>,
     /// When it said what it holds.
-    told: Told,
+    pub told: Told,
     next_fence: BootTime,
 }
 
@@ -249,6 +259,8 @@ pub struct Mandate {
     run_told: Told,
     /// Generation that the node in `stage` was given.
     pub placed_generation: u64,
+    /// That copy may run once only, whatever the specification says by now.
+    placed_fenced: bool,
     /// What that takes.
     placed_resources: Resources,
     /// The channels it was given, which may be reserved on links.
@@ -292,6 +304,14 @@ pub struct Mandate {
     left: Option<handover::Left>,
     /// The last copy that may have run, as far as this lead knows.
     last: Option<Placement>,
+    /// See [`marks::Doubt::Unconfirmed`].
+    unconfirmed: bool,
+    /// See [`marks::Doubt::Unleased`].
+    unleased: bool,
+    /// The node whose restart has ended its copy: the next one goes there if it can, where its files are.
+    returns_to: Option<NodeId>,
+    /// A new life of its node does not know its copy: until then an earlier life may still run it.
+    twin_until: BootTime,
 }
 
 /// A mandate that went back to its home.
@@ -350,6 +370,11 @@ pub struct Lead {
     looked_at: BootTime,
     /// No lease of a member has been waited out before.
     loses_at: BootTime,
+    longest_lease: marks::LongestLease,
+    /// End of the leases that earlier leads may have granted.
+    inherited_leases_end: BootTime,
+    /// The next round of reminders to homes: its time, and the mandates to skip.
+    reminders: (BootTime, usize),
 }
 
 impl Lead {
@@ -385,6 +410,9 @@ impl Lead {
             stirred: true,
             looked_at: BootTime(0),
             loses_at: BootTime(0),
+            longest_lease: marks::LongestLease::default(),
+            inherited_leases_end: BootTime(0),
+            reminders: (BootTime(0), 0),
         };
         for record in records {
             lead.replay(record);
@@ -420,6 +448,10 @@ impl Lead {
         self.stirred = true;
         match input {
             LeadInput::TakeOffice(term) => self.take_office(now, term, out),
+            LeadInput::TakeOfficeCold(term) => {
+                self.take_office(now, term, out);
+                self.doubt_all(out);
+            }
             LeadInput::OwnLease(until) => self.own_lease = until,
             LeadInput::Advice(advice) => self.advice = advice,
             LeadInput::Message { from, message } => {
@@ -459,6 +491,9 @@ impl Lead {
         // What an earlier lead was answered is not known here.
         self.contacts.clear();
         self.office_since = now;
+        self.inherited_leases_end = now + self.lease_in_force().wait_out();
+        self.record_lease(now, out);
+        self.reminders = (now + cold::REMIND_PAUSE, 0);
         self.loses_at = now;
         self.ready = false;
         self.attempts = 0;
@@ -542,6 +577,7 @@ impl Lead {
             M::Recall { epoch, mandate, replica } => {
                 self.handle_recall(now, from, epoch, mandate, &replica, out);
             }
+            M::TakeOver { app, epoch } => self.handle_take_over(from, app, epoch, out),
             M::Watched { nonce, term, lost } => self.handle_watched(now, from, (nonce, term), lost, out),
             _ => {}
         }
@@ -564,7 +600,10 @@ impl Lead {
             out.push(LeadOutput::Note(LeadNote::Ready(self.term)));
         }
         self.forget_settled_history(out);
+        self.record_lease(now, out);
         if self.ready {
+            self.settle_unleased(out);
+            self.remind_homes(now, out);
             self.note_drained(now);
             self.keep_the_unneeded(now);
             self.replace_what_is_due(now, out);
@@ -652,7 +691,11 @@ impl Lead {
         for (_, mandate) in self.mandates.awake() {
             let due = match mandate.stage {
                 // Before the takeover is complete nothing is placed, nor what may not run while its home is silent.
-                Stage::Idle if !self.ready || !self.may_move(mandate) || mandate.suspended => continue,
+                Stage::Idle
+                    if !self.ready || !self.may_move(mandate) || mandate.suspended || mandate.unleased =>
+                {
+                    continue;
+                }
                 Stage::Idle => mandate.next_try,
                 Stage::Reserving(_) => mandate.asked.unwrap_or(now) + self.patience,
                 Stage::Committing(_) | Stage::Closing(_) => mandate.next_send,

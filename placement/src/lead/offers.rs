@@ -80,6 +80,13 @@ impl Lead {
         match self.mandates.get(replica).map(|known| (known.home, known.mandate)) {
             None => self.take_mandate(now, from, offer, out),
             Some(known) if known == (*epoch, *mandate) => self.repeat_mandate(now, offer, out),
+            // A home gives a cluster another mandate only when the last one is back: this cluster's disks have gone back.
+            Some(known) if known.0 == *epoch && known.1 < *mandate => {
+                self.handle_recall(now, from, known.0, known.1, replica, out);
+                if !self.mandates.contains_key(replica) {
+                    self.take_mandate(now, from, offer, out);
+                }
+            }
             Some(known) => out.push(LeadOutput::Note(LeadNote::Ignored(format!(
                 "{replica}: offered under {epoch} mandate {}, held under {} mandate {}",
                 mandate.0, known.0, known.1.0
@@ -96,8 +103,13 @@ impl Lead {
             return;
         }
         let replica = offer.replica.clone();
+        let refusal =
+            self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence);
         self.record(offer.into_record(), out);
-        if let Some(taken) = self.mandates.get_mut(&replica) {
+        self.inherit_left(&replica, out);
+        if refusal.is_some() {
+            self.hand_back(&replica, refusal, out);
+        } else if let Some(taken) = self.mandates.get_mut(&replica) {
             (taken.next_try, taken.wanted_at) = (now, now);
         }
     }
@@ -105,6 +117,14 @@ impl Lead {
     /// The same mandate again: a repeat, or a newer specification.
     fn repeat_mandate(&mut self, now: BootTime, offer: Offer, out: &mut Vec<LeadOutput>) {
         let replica = offer.replica.clone();
+        self.confirm(now, &replica, out);
+        // A reservation for an older specification goes first, or it would count against the uplink that this one asks for.
+        let is_outdated = |m: &&mut Mandate| {
+            matches!(m.stage, Stage::Reserving(_)) && m.spec.generation < offer.spec.generation
+        };
+        if let Some(m) = self.mandates.get_mut(&replica).filter(is_outdated) {
+            m.stage.close();
+        }
         let offer = Offer { rules: self.granted(&replica, offer.rules), ..offer };
         let Some(known) = self.mandates.get_mut(&replica) else { return };
         known.newest = known.newest.max(offer.spec.generation);
@@ -117,6 +137,7 @@ impl Lead {
         let serves = matches!(known.stage, Stage::Held(_) | Stage::Committing(_));
         if offer.spec.generation > known.spec.generation && !(serves && replace == Replace::Keep) {
             let kept = known.clone();
+            self.note_policy(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
             if let Some(changed) = self.mandates.get_mut(&replica) {
                 let renewed = Mandate {
@@ -125,6 +146,7 @@ impl Lead {
                     context: changed.context.clone(),
                     rules: changed.rules.clone(),
                     left: changed.left.clone(),
+                    unleased: changed.unleased,
                     cause: OUTDATED,
                     accepted: false,
                     next_try: now,
@@ -275,7 +297,7 @@ impl Lead {
         }
         if m.stage.close() {
             m.next_send = now;
-        } else {
+        } else if !m.unleased {
             self.hand_back(replica, None, out);
         }
     }
@@ -360,6 +382,7 @@ impl Lead {
         }
         met.into_iter().for_each(|demand| self.unmet.forget(now, &demand.replica));
         unmet.into_iter().for_each(|demand| self.unmet.note(now, context, demand));
+        self.compare_with_mandates(now, from, context, demands, &mut lines, out);
         let cluster = self.config.cluster.clone();
         self.send(from, ControlMessage::Bid { request, term: self.term, cluster, lines }, out);
     }

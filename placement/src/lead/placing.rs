@@ -57,7 +57,7 @@ impl Lead {
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
             .filter(|(_, m)| m.next_try <= now)
             .filter(|(_, m)| m.recalled || self.standing(now, m) == Standing::Allowed)
-            .filter(|(_, m)| self.may_move(m))
+            .filter(|(_, m)| self.may_move(m) && !m.unleased)
             .map(|(replica, m)| {
                 (Reverse(m.context.demands.priority), m.node_selector.is_empty(), replica.clone())
             })
@@ -107,6 +107,10 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) -> Option<()> {
         let m = self.mandates.get(replica)?;
+        if self.rival_is_placed(replica, m) {
+            self.mandates.get_mut(replica)?.next_try = now + RETRY;
+            return None;
+        }
         let refused = m.avoids(kept);
         let sites = self.sites(now, &Wanted { rooms: rooms.as_deref(), ..m.wanted(replica, &refused) });
         let weighing = weighing(&m.context);
@@ -119,7 +123,7 @@ impl Lead {
                 let foreseen = self.foreseen.node(now, m.home.owner, replica);
                 let chosen =
                     foreseen.and_then(|(node, most)| can_have(node).filter(|c| advice::without(c) <= most));
-                chosen.or_else(|| ranking.best())
+                m.returns_to.and_then(can_have).or(chosen).or_else(|| ranking.best())
             }
         };
         let chosen = chosen.map(|best| (best.id, best.name.clone()));
@@ -142,6 +146,7 @@ impl Lead {
         let m = self.mandates.get_mut(replica)?;
         m.stage.reserve(Placement { token, node, incarnation });
         m.placed_generation = m.spec.generation;
+        m.placed_fenced = m.spec.partition == PartitionPolicy::Fence;
         m.placed_resources = m.spec.resources.clone();
         m.placed_channels = m.context.channels.clone();
         m.run = RunPhase::Waiting;
@@ -378,6 +383,7 @@ impl Lead {
         }
         m.told_unplaceable = false;
         m.adrift = false;
+        m.returns_to = None;
         m.destination = None;
         m.cause = PLACED;
         if !again {
@@ -398,8 +404,19 @@ impl Lead {
         free: Resources,
         out: &mut Vec<LeadOutput>,
     ) {
+        let held =
+            self.mandates.get(replica).filter(|m| m.stage.placement().is_some_and(|p| p.token == token));
+        if held.is_some_and(|m| now < m.twin_until) {
+            // The order is repeated, or the node is asked, after that.
+            return;
+        }
+        let restarted = *reason == ClosedReason::Stopped
+            && held.is_some_and(|m| {
+                m.returns_to == Some(from)
+                    || (matches!(m.stage, Stage::Held(_)) && m.run == RunPhase::Waiting)
+            });
         let refused_with = self.members.get(&from).is_some_and(|member| member.refused_with.is_some());
-        let free = (refused_with || matches!(reason, ClosedReason::NoRoom(_)))
+        let free = (refused_with || restarted || matches!(reason, ClosedReason::NoRoom(_)))
             .then(|| self.free_before_unlisted(from, free, token));
         if let Some(member) = self.members.get_mut(&from) {
             member.refused_with = free.or(member.refused_with.take());
@@ -420,7 +437,9 @@ impl Lead {
         if rejected || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_)) {
             m.refused.insert(p.node);
         }
+        m.returns_to = restarted.then_some(from);
         let cause = match (m.cause, rejected) {
+            _ if restarted => "node restarted",
             (_, true) => "rejected by its node",
             (NEW | SILENT, _) => m.cause,
             _ => "node refused",

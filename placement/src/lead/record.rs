@@ -14,7 +14,7 @@ use super::{HandedBack, Lead, LeadOutput, Mandate, Member};
 use crate::attempt::Stage;
 use crate::lease::LeadLease;
 
-/// One record of a lead's journal. Variants are append-only.
+/// One record of a lead's journal. Variants are append-only, and older voters must read all: see `marks.rs`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum LeadRecord {
     /// A term begins.
@@ -130,6 +130,9 @@ impl Lead {
     }
 
     pub(super) fn replay(&mut self, record: &LeadRecord) {
+        if self.replay_mark(record) {
+            return;
+        }
         match record {
             LeadRecord::Term(term) => self.term = self.term.max(*term),
             LeadRecord::Enrolled { node, name } => {
@@ -156,6 +159,7 @@ impl Lead {
                     && (known.epoch, known.mandate) == (*epoch, *mandate)
                 {
                     fresh.home = known.home;
+                    (fresh.unconfirmed, fresh.unleased) = (known.unconfirmed, known.unleased);
                     // What its home learns later was left before the copies there were since.
                     let told = fresh.left.take().map(Left::outlived);
                     fresh.left = known.left.clone().or(told);
@@ -240,6 +244,8 @@ impl Lead {
     fn waits_no_more(&mut self, replica: &ReplicaId) {
         if !self.owed.values().any(|list| list.contains_key(replica))
             && let Some(mandate) = self.mandates.get_mut(replica)
+            // A debt from a predecessor may be older than a copy on a node that has yet to report.
+            && (mandate.last.is_some() || self.takeover.all_reported())
         {
             mandate.adrift = false;
         }
@@ -273,6 +279,7 @@ impl Lead {
             records.extend(back.left.as_ref().map(|left| left.record(replica, *home)));
         }
         records.push(LeadRecord::Term(self.term));
+        records.push(self.longest_lease.record());
         for (node, member) in &self.members {
             records.push(LeadRecord::Enrolled { node: *node, name: member.name.clone() });
         }
@@ -286,6 +293,7 @@ impl Lead {
                 context: m.context.clone(),
                 rules: m.rules.clone(),
             });
+            records.extend(m.marks(replica));
             if m.home != m.epoch {
                 records.push(LeadRecord::Rehomed { replica: replica.clone(), home: m.home });
             }
@@ -353,6 +361,7 @@ impl Mandate {
             run: RunPhase::Waiting,
             run_told: Default::default(),
             placed_generation: 0,
+            placed_fenced: false,
             placed_resources: Default::default(),
             placed_channels: Vec::new(),
             accepted: false,
@@ -375,6 +384,10 @@ impl Mandate {
             adrift: false,
             told_held: false,
             last: None,
+            unconfirmed: false,
+            unleased: false,
+            returns_to: None,
+            twin_until: BootTime(0),
         }
     }
 }

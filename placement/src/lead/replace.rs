@@ -12,7 +12,7 @@ use codeco_protocol::messages::{self, ControlMessage, Leaving, Replace, RunPhase
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_protocol::workload::{ChannelSpec, PartitionPolicy};
+use codeco_protocol::workload::ChannelSpec;
 
 use super::constraints::Wanted;
 use super::placing::RETRY;
@@ -160,9 +160,7 @@ impl Lead {
         let Some(p) = m.stage.placement() else { return Step::Wait };
         if m.run == RunPhase::Leaving {
             // Its end is not ours to put off: the next one starts beside it, where it may and fits.
-            let may = m.spec.partition == PartitionPolicy::Autonomous
-                && m.outgoing.is_none()
-                && matches!(m.stage, Stage::Held(_));
+            let may = m.may_overlap() && m.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
             let goes = may && self.fits_elsewhere(now, replica, p.node, true);
             return if goes { Step::Overlap(p) } else { Step::Wait };
         }
@@ -170,6 +168,10 @@ impl Lead {
         let outdated = m.is_outdated();
         if serves && matches!(m.stage, Stage::Committing(_)) {
             // It served when last heard of; whether it is still there is being asked.
+            return Step::Wait;
+        }
+        if serves && m.unleased && !self.may_have_a_copy(replica).is_empty() {
+            // The next copy would have to wait for those nodes.
             return Step::Wait;
         }
         if m.outgoing.is_some() {
@@ -184,7 +186,7 @@ impl Lead {
         }
         let elsewhere = self.fits_elsewhere(now, replica, p.node, false);
         // Two at once take more of links than one after the other.
-        let overlaps = m.spec.partition == PartitionPolicy::Autonomous && serves;
+        let overlaps = m.may_overlap() && serves;
         if overlaps && self.fits_elsewhere(now, replica, p.node, true) {
             let leaving = !outdated;
             return if leaving && self.moves_of(now, replica) >= MOVES_PER_SERVICE_MAX {
@@ -276,6 +278,7 @@ impl Lead {
         m.destination = None;
         m.adrift = false;
         m.placed_generation = outgoing.generation;
+        m.placed_fenced = false;
         m.placed_resources = outgoing.resources;
         m.placed_channels = outgoing.channels;
         m.idle_since = None;

@@ -5,6 +5,7 @@
 //! After a restart, [`Ledger::recover`] from the records, then feed [`LedgerInput::Listed`] with what the runtime
 //! still runs before anything else.
 
+mod doubts;
 mod left;
 mod orders;
 mod record;
@@ -157,6 +158,10 @@ pub enum LedgerNote {
     TakenOver(ReplicaId, Token),
     /// A lead of an older term gave an order.
     StaleOrder(Term),
+    /// Promised copies have vanished: they are placed anew after so long.
+    WaitsOutEarlierLife(Micros),
+    /// The journal is that member's: all that it promises is stopped.
+    Disowned(NodeId),
     /// The lease has ended: replicas that need one are stopped until a lead answers.
     LeaseEnded,
     /// An operator has cordoned, drained or opened the node.
@@ -178,6 +183,8 @@ pub struct Entry {
     pub run: RunPhase,
     /// What it has left for its next copy: it has ended, and is closed once the lead has that.
     pub left: Option<Reference>,
+    /// It may run on another machine that has the same journal.
+    pub vanished: bool,
 }
 
 impl Default for Entry {
@@ -189,6 +196,7 @@ impl Default for Entry {
             spec: None,
             run: RunPhase::Waiting,
             left: None,
+            vanished: false,
         }
     }
 }
@@ -217,6 +225,12 @@ pub struct Ledger {
     lead: Option<MemberId>,
     next_ask: BootTime,
     upkeep: Upkeep,
+    /// Duration of the last lease granted.
+    granted: Micros,
+    /// End of the wait for copies that have vanished.
+    earlier_life_ends: Option<BootTime>,
+    /// The other member whose journal this is, and the incarnation that begins when its copies have ended.
+    former: Option<(NodeId, Incarnation)>,
 }
 
 impl Ledger {
@@ -225,6 +239,10 @@ impl Ledger {
         // A node that has shrunk keeps what it runs.
         let overdrawn = cfg!(debug_assertions) && !self.keeps_its_promises();
         match input {
+            LedgerInput::Message { .. } if self.former.is_some() => {}
+            // An empty journal vouches for no end before its lead has noticed the new life.
+            LedgerInput::Message { message: ControlMessage::Close { replica, .. }, .. }
+                if !self.admitted && !self.entries.contains_key(&replica) => {}
             LedgerInput::Message { from, message } => self.handle_message(now, from, message, out),
             LedgerInput::LeadIs(lead) => {
                 if self.lead != Some(lead) {
@@ -246,7 +264,11 @@ impl Ledger {
             LedgerInput::Upkeep(upkeep) => self.set_upkeep(now, upkeep, out),
             LedgerInput::Listed(running) => self.handle_listed(now, &running, out),
             LedgerInput::Runtime { replica, token, fact } => {
+                // Another member's copy has no next one in this cluster.
+                let is_void = self.former.is_some() && matches!(fact, RuntimeFact::Left(_));
+                let fact = if is_void { RuntimeFact::Stopped } else { fact };
                 self.handle_runtime(now, &replica, token, &fact, out);
+                self.reopen_if_empty(out);
             }
         }
         debug_assert!(overdrawn || self.keeps_its_promises(), "I1: never more promised than there is");
@@ -288,6 +310,7 @@ impl Ledger {
         for (replica, token) in expired {
             self.end(&replica, token, out);
         }
+        self.close_vanished(now, out);
         if !self.lease.holds(now) && !self.lease_ended_noted {
             self.lease_ended_noted = true;
             out.push(LedgerOutput::Note(LedgerNote::LeaseEnded));
@@ -299,8 +322,8 @@ impl Ledger {
 
     /// Asks three times within a lease, so that two lost answers cost nothing.
     fn ask_for_lease(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
-        self.next_ask = now + Micros(self.config.lease.duration.0 / 3);
-        let Some(lead) = self.lead else { return };
+        self.next_ask = now + Micros(self.granted.0 / 3);
+        let Some(lead) = self.lead.filter(|_| self.former.is_none()) else { return };
         let nonce = self.lease.ask(now);
         let (term_seen, incarnation, held) = (self.term, self.incarnation, self.held_briefs());
         let facts = self.facts_to_tell(now, nonce);
@@ -466,6 +489,7 @@ impl Ledger {
             .values()
             .filter(|entry| matches!(entry.slot.held, Some((_, HeldPhase::Reserved))))
             .map(|entry| entry.expires)
+            .chain(self.earlier_life_ends)
             .min();
         expiry.map_or(self.next_ask, |at| at.min(self.next_ask))
     }

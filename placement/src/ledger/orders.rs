@@ -10,6 +10,9 @@ use codeco_protocol::workload::WorkloadSpec;
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, SLOTS_MAX, Upkeep};
 use crate::slot::Verdict;
 
+/// A shorter grant does not make a node ask more often.
+const ASKING_LEASE_MIN: Micros = Micros::from_millis(30);
+
 /// The term that an order is given under.
 fn term_of(message: &ControlMessage) -> Option<Term> {
     match message {
@@ -104,7 +107,7 @@ impl Ledger {
         out: &mut Vec<LedgerOutput>,
     ) {
         // A lead grants to nodes that have reported to its term, so a grant of another term is old, or a fault.
-        if term != self.term || self.lead != Some(from) || duration > self.config.lease.duration {
+        if term != self.term || self.lead != Some(from) {
             out.push(LedgerOutput::Note(LedgerNote::StaleOrder(term)));
             return;
         }
@@ -112,9 +115,13 @@ impl Ledger {
         for (replica, token) in revoke {
             self.handle_close(from, term, &replica, token, out);
         }
+        let duration = duration.min(self.config.lease.duration);
         if !self.lease.granted(nonce, duration) {
             return;
         }
+        self.granted = duration.max(ASKING_LEASE_MIN);
+        self.next_ask = self.next_ask.min(now + Micros(self.granted.0 / 3));
+        self.begin_to_wait_out(now, duration, out);
         if self.telling.as_ref().is_some_and(|(told, _)| *told == nonce) {
             self.told = self.telling.take().map(|(_, facts)| (term, now, facts));
         }
@@ -292,15 +299,16 @@ impl Ledger {
         }
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
+        let stop = (!entry.vanished).then(|| LedgerOutput::Stop { replica: replica.clone(), token });
         match entry.slot.order_close(&mut term, order_term, token) {
             Verdict::Done => {
                 self.raise_term(term, out);
                 let record = LedgerRecord::Stopping { replica: replica.clone(), token };
                 out.push(LedgerOutput::Journal(record));
-                out.push(LedgerOutput::Stop { replica: replica.clone(), token });
+                out.extend(stop);
             }
             Verdict::Again if entry.left.is_some() => self.tell_left(from, Some(replica), out),
-            Verdict::Again => out.push(LedgerOutput::Stop { replica: replica.clone(), token }),
+            Verdict::Again => out.extend(stop),
             Verdict::Closed(news) => {
                 if entry.slot.held.is_none() {
                     *entry = Entry { slot: entry.slot, ..Entry::default() };

@@ -24,6 +24,9 @@ impl Ledger {
         let mut ledger = Self {
             lease: NodeLease::new(config.first_nonce),
             said: 0,
+            granted: config.lease.duration,
+            earlier_life_ends: None,
+            former: None,
             telling: None,
             told: None,
             config,
@@ -49,16 +52,20 @@ impl Ledger {
             }));
         }
         for record in records {
-            ledger.replay(record);
+            ledger.replay(record, fresh);
         }
         ledger.close_uncommitted(&mut out);
         ledger.prune();
         (ledger, out)
     }
 
-    fn replay(&mut self, record: &LedgerRecord) {
+    pub(super) fn replay(&mut self, record: &LedgerRecord, fresh: Incarnation) {
         match record {
-            LedgerRecord::Opened { incarnation, .. } => self.incarnation = *incarnation,
+            LedgerRecord::Opened { node, incarnation } => {
+                self.former = (*node != self.config.id).then_some((*node, fresh));
+                (self.incarnation, self.admitted, self.term) = (*incarnation, false, Term::default());
+                self.entries.clear();
+            }
             LedgerRecord::Admitted => self.admitted = true,
             LedgerRecord::Term(term) => self.term = self.term.max(*term),
             LedgerRecord::Upkeep(upkeep) => self.upkeep = *upkeep,
@@ -126,7 +133,8 @@ impl Ledger {
     /// The records that stand for the present state: a compacted journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<LedgerRecord> {
-        let mut records = vec![LedgerRecord::Opened { node: self.config.id, incarnation: self.incarnation }];
+        let node = self.former.map_or(self.config.id, |(former, _)| former);
+        let mut records = vec![LedgerRecord::Opened { node, incarnation: self.incarnation }];
         if self.admitted {
             records.push(LedgerRecord::Admitted);
         }

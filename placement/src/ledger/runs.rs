@@ -15,7 +15,7 @@ impl Ledger {
         let (Some((token, HeldPhase::Committed)), Some(spec)) = (entry.slot.held, &entry.spec) else {
             return;
         };
-        if entry.run != RunPhase::Waiting || !self.may_run(now, spec) {
+        if entry.run != RunPhase::Waiting || entry.vanished || !self.may_run(now, spec) {
             return;
         }
         let workload = Workload { replica: replica.clone(), token, spec: spec.clone() };
@@ -41,6 +41,7 @@ impl Ledger {
 
     /// What runs after a start of the process, set against what the journal promises.
     pub(super) fn handle_listed(&mut self, now: BootTime, running: &[Workload], out: &mut Vec<LedgerOutput>) {
+        self.note_vanished(running);
         for workload in running {
             let (replica, token) = (&workload.replica, workload.token);
             let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
@@ -64,13 +65,16 @@ impl Ledger {
             .entries
             .iter()
             .filter_map(|(replica, entry)| match entry.slot.held {
-                Some((token, HeldPhase::Stopping)) if entry.left.is_none() => Some((replica.clone(), token)),
+                Some((token, HeldPhase::Stopping)) if entry.left.is_none() && !entry.vanished => {
+                    Some((replica.clone(), token))
+                }
                 _ => None,
             })
             .collect();
         for (replica, token) in stopping {
             out.push(LedgerOutput::Stop { replica, token });
         }
+        self.disown(out);
         self.start_what_may_run(now, out);
     }
 
@@ -106,6 +110,11 @@ impl Ledger {
         if let RuntimeFact::Left(reference) = fact {
             self.keep_left(replica, token, reference, out);
             return;
+        }
+        // The guard that has ended it with its lease is the one that ran it: this is no copied disk.
+        if *fact == RuntimeFact::Fenced && std::mem::take(&mut entry.vanished) && phase == HeldPhase::Stopping
+        {
+            out.push(LedgerOutput::Stop { replica: replica.clone(), token });
         }
         let ended = match (fact, phase) {
             (RuntimeFact::Stopped | RuntimeFact::Rejected(_), HeldPhase::Stopping) => {

@@ -214,12 +214,83 @@ fn ledger_fence_replica_waits_for_a_lease_and_an_autonomous_one_does_not() {
     node.now = node.now + Micros::from_millis(500);
     assert_eq!(starts(&node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence))), 1);
     node.commit(1, token(1, 2), spec(100, PartitionPolicy::Autonomous));
-    // The process restarts long after the lease has ended: a cold boot.
+    // The process restarts long after the lease has ended, and its guard says so.
     node.now = node.now + Micros::from_secs(60);
     let out = node.restart();
     assert_eq!(starts(&out), 1, "only the autonomous one: {out:?}");
+    assert_eq!(
+        starts(&node.feed(LedgerInput::Runtime {
+            replica: replica(0),
+            token: token(1, 1),
+            fact: RuntimeFact::Fenced
+        })),
+        0
+    );
     let out = node.lease();
     assert_eq!(starts(&out), 1, "the other with the lease: {out:?}");
+}
+
+fn with_a_fenced_copy() -> Node {
+    let mut node = Node::new();
+    node.lease();
+    node.reserve(0, token(1, 1), 100);
+    node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence));
+    node
+}
+
+fn stops(out: &[LedgerOutput]) -> bool {
+    out.iter().any(|o| matches!(o, LedgerOutput::Stop { .. }))
+}
+
+#[test]
+fn ledger_whose_fenced_copy_has_vanished_proves_its_end_only_a_lease_after_the_first_grant() {
+    let mut node = with_a_fenced_copy();
+    let mut out = node.restart();
+    node.now = node.now + Micros::from_secs(60);
+    out.extend(node.lease());
+    out.extend(node.order(ControlMessage::Close {
+        term: token(1, 1).term,
+        replica: replica(0),
+        token: token(1, 1),
+    }));
+    node.now = node.now + config().lease.duration;
+    out.extend(node.feed(LedgerInput::Tick));
+    assert!(starts(&out) == 0 && !stops(&out), "{out:?}");
+    node.now = node.now + Micros::from_secs(1);
+    assert!(stops(&node.feed(LedgerInput::Tick)));
+}
+
+#[test]
+fn ledger_starts_no_vanished_copy_because_another_one_runs() {
+    let mut node = with_a_fenced_copy();
+    let other =
+        Workload { replica: replica(1), token: token(1, 2), spec: spec(100, PartitionPolicy::Autonomous) };
+    node.journal.push(LedgerRecord::Committed {
+        replica: replica(1),
+        token: other.token,
+        spec: other.spec.clone(),
+    });
+    node.ledger = Ledger::recover(config(), &node.journal, Incarnation(7)).0;
+    node.feed(LedgerInput::Listed(vec![other]));
+    assert_eq!(node.ledger.entries().map(|(_, entry)| entry.vanished).collect::<Vec<_>>(), [true, false]);
+}
+
+#[test]
+fn ledger_under_another_id_asks_for_no_lease_until_the_former_copies_have_ended() {
+    let mut node = with_a_fenced_copy();
+    let other = LedgerConfig { id: MemberId(2), ..config() };
+    let compacted = Ledger::recover(other.clone(), &node.journal, Incarnation(6)).0.snapshot();
+    node.ledger = Ledger::recover(other.clone(), &compacted, Incarnation(7)).0;
+    let running =
+        Workload { replica: replica(0), token: token(1, 1), spec: spec(100, PartitionPolicy::Fence) };
+    assert!(stops(&node.feed(LedgerInput::Listed(vec![running]))));
+    assert_eq!(node.feed(LedgerInput::LeadIs(LEAD)), []);
+    node.feed(LedgerInput::Runtime { replica: replica(0), token: token(1, 1), fact: RuntimeFact::Stopped });
+    let ledger = Ledger::recover(other, &node.journal, Incarnation(8)).0;
+    assert_eq!(
+        (ledger.incarnation(), ledger.term(), ledger.entries().count()),
+        (Incarnation(7), Term::default(), 0)
+    );
 }
 
 #[test]
@@ -230,6 +301,7 @@ fn ledger_lease_that_revokes_a_token_never_starts_it() {
     node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence));
     node.now = node.now + Micros::from_secs(60);
     node.restart();
+    node.feed(LedgerInput::Runtime { replica: replica(0), token: token(1, 1), fact: RuntimeFact::Fenced });
     node.feed(LedgerInput::LeadIs(LEAD));
     node.now = node.ledger.next_tick();
     node.feed(LedgerInput::Tick);

@@ -168,6 +168,17 @@ choice! {
 }
 
 choice! {
+    /// What a `fence` service does after its whole cluster was off; unset asks the home.
+    ColdStart {
+        /// It waits until its home says that it has not moved meanwhile.
+        #[default]
+        AskHome = "askHome",
+        /// It starts without the home, and may run twice if the cluster was declared lost or restored from a snapshot.
+        Alone = "alone",
+    }
+}
+
+choice! {
     /// When a finished container is started again; unset is always, as in Kubernetes.
     Restart {
         /// Whatever its exit status.

@@ -56,10 +56,13 @@ codes! {
         next: "apply again once `codeco get apps -A` no longer lists it".
     APP_ELSEWHERE = "app-elsewhere", exit 1: "Another member speaks for the application";
         left: "nothing was changed";
-        next: "ask the member named: it alone numbers specifications of the application and deletes it".
+        next: "ask the member named: it alone numbers specifications of the application and deletes it; `codeco take-over` if it will not return".
     APP_NOT_FOUND = "app-not-found", exit 3: "The hub knows no such application";
         left: "nothing was changed";
         next: "`codeco get apps -A` lists what is known".
+    APP_NOT_TAKEN_OVER = "app-not-taken-over", exit 1: "The application's home is alive, or the member asked cannot become its home";
+        left: "nothing was changed";
+        next: "ask its home; or a hub, once the home is gone".
     BODY_TIMEOUT = "body-timeout", exit 7: "The body of a request did not arrive in time";
         left: "nothing was changed";
         next: "try again; on a slow link, apply fewer documents at once".

@@ -22,7 +22,7 @@ mod tree;
 mod views;
 
 pub use classes::{
-    Choice, ComplianceClass, FailureTolerance, OnReconnect, Partition, Profile, QosClass, Restart,
+    Choice, ColdStart, ComplianceClass, FailureTolerance, OnReconnect, Partition, Profile, QosClass, Restart,
     SecurityClass, ServiceClass,
 };
 pub use codes::ErrorCode;

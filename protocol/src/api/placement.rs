@@ -6,7 +6,7 @@ use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::classes::{OnReconnect, Partition};
+use super::classes::{ColdStart, OnReconnect, Partition};
 
 /// Most replicas of one service.
 pub const REPLICAS_PER_SERVICE_MAX: u32 = 256;
@@ -65,6 +65,9 @@ pub struct PlacementRules {
     /// Which of two copies stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_reconnect: Option<OnReconnect>,
+    /// What a `fence` service does after its whole cluster was off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold_start: Option<ColdStart>,
     /// How many copies a change or a drain may take away at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disruption_budget: Option<DisruptionBudget>,
@@ -93,6 +96,7 @@ impl PlacementRules {
             partition_policy: self.partition_policy.or(general.partition_policy),
             lost_after: self.lost_after.clone().or_else(|| general.lost_after.clone()),
             on_reconnect: self.on_reconnect.or(general.on_reconnect),
+            cold_start: self.cold_start.or(general.cold_start),
             disruption_budget: self.disruption_budget.or(general.disruption_budget),
         }
     }

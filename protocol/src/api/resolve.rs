@@ -6,7 +6,8 @@ use std::fmt::Display;
 use bincode::{Decode, Encode};
 
 use super::classes::{
-    ComplianceClass, FailureTolerance, OnReconnect, Profile, QosClass, Restart, SecurityClass, ServiceClass,
+    ColdStart, ComplianceClass, FailureTolerance, OnReconnect, Profile, QosClass, Restart, SecurityClass,
+    ServiceClass,
 };
 use super::error::ManifestError;
 use super::manifest::{Channel, ChannelSettings, CodecoApp, ServiceSpec};
@@ -222,7 +223,7 @@ impl CodecoApp {
         }
         let mut node_selector = pod.node_selector.clone();
         node_selector.extend(rules.node_selector.unwrap_or_default());
-        let workload = WorkloadSpec {
+        let mut workload = WorkloadSpec {
             namespace: namespace.clone(),
             app: app.clone(),
             generation,
@@ -240,6 +241,9 @@ impl CodecoApp {
             pod_spec_json: serde_json::to_string(pod).map_err(|e| self.wrong("podspec", "a pod spec", &e))?,
             lost_after: self.quantity("lostAfter", rules.lost_after.as_deref())?,
         };
+        if rules.cold_start == Some(ColdStart::Alone) && workload.asks_after_cold_start() {
+            workload.start_alone();
+        }
         Ok(ResolvedService {
             name,
             replicas: rules.replicas.unwrap_or(REPLICAS_DEFAULT),

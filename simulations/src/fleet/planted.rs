@@ -57,14 +57,14 @@ impl World {
         else {
             return Ok(());
         };
-        let members: Vec<(MemberId, NodeFacts)> = elector
+        let members: Vec<(MemberId, NodeFacts, Told)> = elector
             .lead()
             .members()
             .filter(|(_, member)| member.reported.is_none())
-            .filter_map(|(node, member)| Some((node, member.facts.clone()?)))
+            .filter_map(|(node, member)| Some((node, member.facts.clone()?, member.told)))
             .collect();
-        for (from, facts) in members {
-            let message = ControlMessage::Report { term, facts, held: Vec::new(), told: Told::default() };
+        for (from, facts, told) in members {
+            let message = ControlMessage::Report { term, facts, held: Vec::new(), told };
             self.feed_elector(at, ElectorInput::Message { from, message })?;
         }
         Ok(())

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use codeco_placement::home::{AppSpec, ApplyError, ServiceSpec};
 use codeco_protocol::api::{CodecoApp, ErrorBody, ResolvedApp, codes};
-use codeco_protocol::gossip::{AppFact, View};
-use codeco_protocol::ids::{AppName, AppUid, Namespace};
+use codeco_protocol::ids::{AppName, AppUid};
 use codeco_protocol::messages::AppContext;
 
 use super::fleet::{MemberFleet, error};
@@ -58,6 +57,9 @@ impl MemberFleet {
             (false, false) => "unchanged",
         };
         let durable_on = self.wait_for_second(applied.uid).await;
+        if applied.created {
+            self.keeps_its_name(applied.uid, &namespace, &name).await?;
+        }
         Ok(Applied {
             namespace,
             name,
@@ -66,35 +68,6 @@ impl MemberFleet {
             durable_on,
             warnings,
         })
-    }
-
-    /// An error if another member speaks for an application of this name, and this one does not.
-    pub(super) async fn is_ours(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
-        let elsewhere = self.member.commons.with_views(|views| {
-            let speaks = |app: &AppFact, view: &View| {
-                app.namespace == *namespace && app.name == *name && app.epoch.owner == view.identity.id
-            };
-            views.iter().find(|view| view.apps().any(|app| speaks(app, view))).map(|view| {
-                let name = view.member().map_or_else(String::new, |member| member.name.clone());
-                (view.identity.cluster().map_or(name.clone(), |c| format!("{c}/{name}")), view.api())
-            })
-        });
-        let Some((home, api)) = elsewhere else { return Ok(()) };
-        // One that was given up, and still takes mandates back, is not.
-        if self.apps_now().await?.iter().any(|known| {
-            let context = &known.app.spec.context;
-            context.namespace == *namespace && context.name == *name && !known.app.retired
-        }) {
-            return Ok(());
-        }
-        let address = api.map_or_else(String::new, |api| format!(", whose API is at https://{api}"));
-        Err(error(
-            409,
-            codes::APP_ELSEWHERE,
-            Some(format!("app/{name}")),
-            format!("app {namespace}/{name} has its home at {home}{address}; nothing was changed here"),
-            "ask that member, with a context that names it: `codeco context import`",
-        ))
     }
 
     /// On how many members the specification is durable, once that is two, or nobody else could be reached in time.
@@ -118,11 +91,12 @@ impl MemberFleet {
 
 /// An application that the home does not take as things stand.
 pub(super) fn not_taken(name: &AppName, why: &ApplyError) -> ApiError {
-    let code = match why {
-        ApplyError::Deleting { .. } => codes::APP_DELETING,
-        ApplyError::Full => codes::HUB_FULL,
+    let (status, code) = match why {
+        ApplyError::Deleting { .. } => (409, codes::APP_DELETING),
+        ApplyError::InDoubt => (503, codes::HOME_UNAVAILABLE),
+        ApplyError::Full => (409, codes::HUB_FULL),
     };
-    error(409, code, Some(format!("app/{name}")), why.to_string(), "nothing was changed")
+    error(status, code, Some(format!("app/{name}")), why.to_string(), "nothing was changed")
 }
 
 /// The application as the home keeps it.

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
 use super::fleet::{MemberFleet, matches};
-use super::naming::Told;
+use super::naming::{Told, called};
 use super::views::AppSnapshot;
 use crate::acm::apps::{ask_apps, untold};
 use crate::acm::fleet::{ApiError, Filter};
@@ -30,11 +30,7 @@ impl MemberFleet {
         let homes: Vec<(Identity, String, Vec<AppFact>)> = commons.with_views(|views| {
             let with_apps = views.iter().filter(|view| view.apps().next().is_some());
             with_apps
-                .map(|view| {
-                    let name = view.member().map_or_else(String::new, |member| member.name.clone());
-                    let name = view.identity.cluster().map_or(name.clone(), |c| format!("{c}/{name}"));
-                    (view.identity.clone(), name, view.apps().cloned().collect())
-                })
+                .map(|view| (view.identity.clone(), called(view), view.apps().cloned().collect()))
                 .collect()
         });
         let asked = homes.into_iter().map(|(identity, name, facts)| async move {
@@ -67,7 +63,8 @@ impl MemberFleet {
                             AppSnapshot { uid, app, changes: Vec::new(), home: Some(name.clone()) };
                         if snapshot.app.epoch.owner == identity.id {
                             apps.push(snapshot);
-                        } else {
+                        } else if copies.get(&uid).is_none_or(|(known, _)| known.app.is_behind(&snapshot.app))
+                        {
                             copies.insert(uid, (snapshot, name.clone()));
                         }
                     }

@@ -123,7 +123,7 @@ pub(super) fn conditions(commons: &Commons, view: &View) -> Vec<Condition> {
 }
 
 impl MemberFleet {
-    fn trust(&self) -> &Trust {
+    pub(super) fn trust(&self) -> &Trust {
         self.member.commons.transport.trust()
     }
 

@@ -10,23 +10,29 @@ use crate::evidence::Note;
 use crate::fabric::{InspectRequest, inspect};
 
 impl MemberFleet {
-    /// A cluster has one electorate: whoever would found another one is refused, where a first one is known.
-    pub(super) fn may_be_founded(&self, scope: &Role) -> Result<(), ApiError> {
-        let refused = |object: Option<String>, message: String, next: &'static str| {
+    /// A cluster has one electorate: another one needs the first one's lead revoked, and the cluster declared lost.
+    pub(super) async fn may_be_founded(&self, scope: &Role) -> Result<(), ApiError> {
+        let refused = |object: Option<String>, message: String, next: &str| {
             Err(error(409, codes::ELECTORATE_EXISTS, object, message, next))
         };
         let Role::Node(cluster) = scope else {
             let message = "founds: found true for a hub, expected a node of a cluster".to_owned();
             return refused(None, message, "leave it out; no token was made");
         };
-        let known = self.member.commons.with_views(|views| {
-            views.iter().any(|view| view.identity.cluster() == Some(cluster) && view.cluster().is_some())
+        let has_lead = self.member.commons.with_views(|views| {
+            let mut leads = views
+                .iter()
+                .filter(|view| view.identity.cluster() == Some(cluster) && view.cluster().is_some());
+            leads.any(|view| !self.trust().is_member_revoked(view.identity.id))
         });
-        if known {
-            let message = format!("cluster {cluster} has a lead, so it has an electorate");
-            let next =
-                "make the token without --founds: its bearer is asked to vote where a voter is missing";
-            return refused(Some(format!("cluster/{cluster}")), message, next);
+        let name = cluster.clone();
+        if has_lead || self.look_at_home(move |home| home.is_founded(&name)).await? {
+            let message = format!("cluster {cluster} has had a lead, so it has an electorate");
+            let next = format!(
+                "make the token without --founds: its bearer is asked to vote where a voter is missing; if all its machines \
+                 are gone for good: `codeco cert revoke` each, then `codeco cluster lost {cluster}`"
+            );
+            return refused(Some(format!("cluster/{cluster}")), message, &next);
         }
         Ok(())
     }

@@ -56,16 +56,7 @@ pub(super) fn error(
 
 impl MemberFleet {
     pub(super) async fn apps_now(&self) -> Result<Vec<AppSnapshot>, ApiError> {
-        ask(&self.home, |home, _, _| snapshot(home)).await.map_err(|e| {
-            let next = "wait a moment; `codeco get events` says why the hub's home does not answer";
-            error(
-                503,
-                codes::HOME_UNAVAILABLE,
-                None,
-                format!("the hub cannot read its applications now: {e}"),
-                next,
-            )
-        })
+        self.look_at_home(snapshot).await
     }
 
     pub(super) fn nodes_now(&self, filter: &Filter) -> Vec<NodeView> {
@@ -100,13 +91,24 @@ impl MemberFleet {
     }
 
     pub(super) fn find_node(&self, member: &str) -> Result<(MemberId, String), ApiError> {
+        self.find_node_by(member, |node| node.age_ms)
+    }
+
+    /// A machine that was installed anew is another member under the same name: of these the one with the least `key`.
+    pub(super) fn find_node_by(
+        &self,
+        member: &str,
+        key: fn(&NodeView) -> u64,
+    ) -> Result<(MemberId, String), ApiError> {
         let nodes = self.nodes_now(&Filter::default());
-        let found: Vec<&NodeView> = nodes
+        let mut found: Vec<&NodeView> = nodes
             .iter()
             .filter(|node| {
                 format!("{}/{}", node.cluster, node.name) == member || node.name.as_str() == member
             })
             .collect();
+        found.sort_by_key(|node| (&node.cluster, key(node)));
+        found.dedup_by_key(|node| &node.cluster);
         match found.as_slice() {
             [node] => Ok((node.id, format!("{}/{}", node.cluster, node.name))),
             [] => Err(error(
@@ -169,6 +171,10 @@ impl Fleet for MemberFleet {
             .iter()
             .filter(|snapshot| matches(&filter, snapshot))
             .map(|snapshot| app_view(snapshot, &replica_views(snapshot, &copies), &copies))
+            .map(|mut view| {
+                view.conditions.extend(self.member.doubles.condition(&view.namespace, &view.name));
+                view
+            })
             .collect();
         Ok(warned("App", views, warnings))
     }
@@ -221,6 +227,10 @@ impl Fleet for MemberFleet {
 
     async fn replace_electorate(&self, cluster: ClusterName, with: NodeName) -> Result<(), ApiError> {
         self.impose_electorate(&cluster, &with).await
+    }
+
+    async fn take_over(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
+        self.become_home(namespace, name).await
     }
 
     async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
@@ -401,7 +411,7 @@ impl Fleet for MemberFleet {
             ));
         }
         if invitation.founds {
-            self.may_be_founded(&scope)?;
+            self.may_be_founded(&scope).await?;
         }
         let Some(registrar) = self.registrar.clone() else {
             let message = format!("{} is a node: only hubs make join tokens", self.member.name);

@@ -39,7 +39,7 @@ impl MemberFleet {
         node: &NodeName,
         forced: bool,
     ) -> Result<Vec<String>, ApiError> {
-        let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
+        let (id, name) = self.find_node_by(&format!("{cluster}/{node}"), |node| u64::MAX - node.age_ms)?;
         let object = Some(format!("node/{name}"));
         let refused = |why: String, next: &str| {
             error(409, codes::NODE_NOT_FORGOTTEN, object.clone(), format!("node {name}: {why}"), next)

@@ -5,6 +5,7 @@
 //! | `fleet` | what is asked |
 //! | `asking` | of whom it is found out, and one answer out of many |
 //! | `applying` | taking applications in |
+//! | `homes` | whose a name is, and taking an application over |
 //! | `views` | from what the member knows to what people read |
 //! | `planning` | dry runs, and taking nodes and clusters out of use |
 //! | `intents` | intents: as placement gets them, as they hold, and those without effect yet |
@@ -23,6 +24,7 @@ mod certs;
 mod electorates;
 mod fleet;
 mod forgetting;
+mod homes;
 mod intents;
 mod looking;
 mod naming;
@@ -33,4 +35,6 @@ mod views;
 pub use applying::app_spec;
 pub use certs::{CertAuthority, Certified, Handover, Standing, standings};
 pub use fleet::MemberFleet;
+pub(super) use naming::called;
 pub use views::ASKING_FOR_BIDS;
+pub(super) use views::blind;

@@ -2,7 +2,14 @@
 //! of many clusters side by side.
 
 use codeco_protocol::api::{ActorView, DecisionLevel, DecisionView, EventView, LinkView};
+use codeco_protocol::gossip::View;
 use codeco_protocol::ids::ClusterName;
+
+/// A member as people call it: `CLUSTER/NODE`, or a hub's name.
+pub(in crate::acm) fn called(view: &View) -> String {
+    let name = view.member().map_or("", |member| &member.name);
+    view.identity.cluster().map_or_else(|| name.to_owned(), |cluster| format!("{cluster}/{name}"))
+}
 
 /// Something that a node has told.
 pub(super) trait Told {

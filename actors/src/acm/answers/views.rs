@@ -155,7 +155,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
 
 /// Whether a node that is not ready for these reasons has lost what keeps account of its replicas: what it last said of
 /// them is then the past, however fresh its heartbeat.
-fn blind(not_ready: &str) -> Option<String> {
+pub(in crate::acm) fn blind(not_ready: &str) -> Option<String> {
     let lost = ["/ledger is given up on", "/workloads is given up on"];
     let of_account = |reason: &&str| lost.iter().any(|end| reason.ends_with(end));
     not_ready.split("; ").find(of_account).map(ToOwned::to_owned)

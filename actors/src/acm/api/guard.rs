@@ -181,6 +181,7 @@ mod tests {
             (Method::GET, "/api/v1/clusters/edge-1/rebalance", Viewer),
             (Method::POST, "/api/v1/clusters/edge-1/rebalance", Operator),
             (Method::POST, "/api/v1/clusters/edge-1/lost", Admin),
+            (Method::POST, "/api/v1/homes/default/a", Admin),
             (Method::POST, "/api/v1/faults", Admin),
             (Method::POST, "/api/v1/tokens", Admin),
             (Method::POST, "/api/v1/faults/panic", Admin),

@@ -77,6 +77,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/clusters/{cluster}/rebalance", get(rebalance_plan).post(rebalance))
         .route("/api/v1/clusters/{cluster}/electorate", post(electorate))
         .route("/api/v1/apps/{namespace}/{name}", delete(remove))
+        .route("/api/v1/homes/{namespace}/{name}", post(take_over))
         .route("/api/v1/logs/{namespace}/{app}/{service}/{index}", get(logs))
         .route("/api/v1/tokens", post(token))
         .route("/api/v1/api-tokens", post(api_token))
@@ -258,6 +259,15 @@ async fn remove(
     let Path((namespace, name)) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
     shared.fleet.delete(namespace, name).await?;
     Ok((StatusCode::ACCEPTED, Json(serde_json::json!({}))))
+}
+
+async fn take_over(
+    State(shared): State<Arc<Shared>>,
+    path: Result<Path<(Namespace, AppName)>, axum::extract::rejection::PathRejection>,
+) -> Result<impl IntoResponse, ApiError> {
+    let Path((namespace, name)) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    shared.fleet.take_over(namespace, name).await?;
+    Ok(Json(serde_json::json!({})))
 }
 
 async fn logs(

@@ -126,11 +126,7 @@ pub(crate) mod play_home {
     }
 
     fn told(from: codeco_protocol::ids::MemberId, message: ControlMessage) -> HomeInput {
-        let of_copies = matches!(
-            message,
-            ControlMessage::Keep { .. } | ControlMessage::Kept { .. } | ControlMessage::Drop { .. }
-        );
-        if of_copies || message.addressee() != Addressee::Home {
+        if message.is_about_a_copy() || message.addressee() != Addressee::Home {
             return HomeInput::Copy { from, message };
         }
         let name = ["c", "d", "e"][usize::try_from(from.0 % 3).unwrap_or(0)];

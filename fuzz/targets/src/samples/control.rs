@@ -4,8 +4,8 @@ use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::election::{ElectionMessage, Position};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
-    BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, Held, HeldBrief, HeldPhase, Leaving,
-    Obstacle, Replace, RunPhase, Shortage, Told,
+    BidLine, ClosedReason, ControlBatch, ControlMessage, CopyAnswer, Demand, Held, HeldBrief, HeldPhase,
+    Leaving, Obstacle, Replace, RunPhase, Shortage, Told,
 };
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
@@ -139,6 +139,14 @@ pub(crate) fn control() -> Vec<ControlMessage> {
             declined: None,
             checkpoint: Checkpoint { reference: reference(), fresh: true },
         },
+        M::Holds { term: lead, epoch: epoch(1, OWN), mandate, replica: replica(0) },
+        M::AskCopy { app: APP },
+        M::CopyIs {
+            app: APP,
+            answer: CopyAnswer::Kept(wire::encode(&AppRecords(app_records())).unwrap_or_default().into()),
+        },
+        M::CopyIs { app: APP, answer: CopyAnswer::Deleted(epoch(1, OWN)) },
+        M::TakeOver { app: APP, epoch: epoch(2, OTHER) },
     ];
     messages.extend(election().into_iter().map(M::Election));
     messages

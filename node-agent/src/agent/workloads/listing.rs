@@ -34,6 +34,10 @@ impl Workloads {
             };
             inputs.push(LedgerInput::Runtime { replica: id, token, fact });
         }
+        for ended in running.iter().filter(|r| r.phase == ReplicaPhase::LeaseExpired) {
+            let (replica, token) = (ended.workload.replica.clone(), ended.workload.token);
+            inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
+        }
         let runs = |replica: &ReplicaId| running.iter().any(|run| run.workload.replica == *replica);
         let mut heirs = waiting_heirs(ledger);
         heirs.retain(|(replica, _)| !runs(replica));

@@ -38,7 +38,7 @@ use rustix::process::pidfd_send_signal;
 use self::keep::Kept;
 use self::wards::{PACE_WARY, PodName, Wards};
 use self::watch::{Order, Process, Told, Watch};
-use super::engine::{Engine, Heritage, News};
+use super::engine::{Engine, Heritage, News, Start};
 use super::options::GuardOptions;
 use super::procfs;
 use super::server::OpenError;
@@ -105,7 +105,7 @@ impl Engine for Pods {
     }
 
     /// Allows it: the kubelet is told by the agent.
-    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Option<u32>, SpawnFailure> {
+    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Start, SpawnFailure> {
         let Some(container) = workload.spec.containers.get(slot.container) else {
             return Err(SpawnFailure::Permanent("its specification is gone".into()));
         };
@@ -113,7 +113,7 @@ impl Engine for Pods {
         self.wards.allow(slot.clone(), pod);
         self.allowed.insert(slot.clone(), workload.clone());
         self.keep_allowed();
-        Ok(None)
+        Ok(Start::Made)
     }
 
     fn signal(&mut self, slot: &Slot, signal: Signal) {

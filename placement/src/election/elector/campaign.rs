@@ -15,7 +15,7 @@ use super::super::electorate::{Electorate, Voter};
 use super::super::voter::Refusal;
 use super::record::{ElectionRecord, snapshot_records};
 use super::reign::Reign;
-use super::{Elector, ElectorNote, ElectorOutput, Standing};
+use super::{Elector, ElectorNote, ElectorOutput, Standing, VOTES_PER_LEASE, binding};
 
 /// Longest usual pauses of a candidate within a voter's lease.
 const PAUSES_PER_LEASE: u64 = 4;
@@ -66,7 +66,9 @@ impl Elector {
     }
 
     fn next_term(&self) -> Term {
-        self.ballot.promised().max(self.floor).max(self.lead.term()).next_for(self.me().member)
+        let next = self.ballot.promised().max(self.floor).max(self.lead.term()).next_for(self.me().member);
+        // Only its disk tells a cold member of terms, and that may be a snapshot, or a new machine's.
+        if self.warm { next } else { Term { number: next.number.max(self.config.first_term), ..next } }
     }
 
     pub(super) fn begin_canvass(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
@@ -151,7 +153,10 @@ impl Elector {
         self.unrest.term_begins(now, served, lease.duration);
         self.incoming = None;
         self.nonces = self.nonces.wrapping_add(1 << 20);
-        let reign = Reign::candidate(now, self.me(), term, electorate, self.nonces, &lease);
+        let mut reign = Reign::candidate(now, self.me(), term, electorate, self.nonces, &lease);
+        if let recorded @ 1.. = self.lead.recorded_lease().0 / VOTES_PER_LEASE {
+            reign.first_lease = Micros(recorded).min(lease.duration);
+        }
         self.standing = Standing::Reigning(Box::new(reign));
         self.ask_all(now, out);
         self.open_if_won(now, out);
@@ -170,7 +175,7 @@ impl Elector {
         } else if canvass {
             self.ballot.would_grant(now, term, last)
         } else {
-            self.ballot.grant(now, term, last, &lease)
+            self.ballot.grant(now, term, last, &binding(&self.config, &self.lead))
         };
         if verdict.is_err() {
             self.send(from, ElectionMessage::Refused { life, promised: self.ballot.promised() }, out);
@@ -189,6 +194,7 @@ impl Elector {
             self.unrest.term_begins(now, served, lease.duration);
             self.draw_pause();
         }
+        self.warm |= !canvass && self.ballot.last().term == term;
         let answer = ElectionMessage::Granted { life, nonce, term, canvass, last: self.ballot.last() };
         self.send(from, answer, out);
     }

@@ -204,6 +204,7 @@ impl Elector {
                     out.push(ElectorOutput::Journal(ElectionRecord::Installed { at, pages }));
                     self.electorate = Some(electorate);
                     self.left_out_by = None;
+                    self.warm = true;
                     self.lead = Lead::recover(self.config.lead.clone(), &records);
                     self.send(from, ElectionMessage::Stored { life, last }, out);
                 }

@@ -53,6 +53,8 @@ pub struct ElectorConfig {
     pub lease: LeaseConfig,
     /// Silence after which a voter is replaced.
     pub lost_after: Micros,
+    /// Above the number of every term that the journal may have forgotten, as far as a clock can tell.
+    pub first_term: u64,
 }
 
 impl ElectorConfig {
@@ -66,8 +68,13 @@ impl ElectorConfig {
             margin: part(lead.lease.margin),
             drift_ppm: lead.lease.drift_ppm,
         };
-        Self { lead, first_nonce, seed, lease, lost_after }
+        Self { lead, first_nonce, seed, lease, lost_after, first_term: 0 }
     }
+}
+
+/// A vote binds for as long as the lead counts on it, also where that has a longer lease than this member.
+fn binding(config: &ElectorConfig, lead: &Lead) -> LeaseConfig {
+    config.lease.at_least(Micros(lead.recorded_lease().0 / VOTES_PER_LEASE))
 }
 
 /// What an elector is told.
@@ -173,6 +180,8 @@ pub struct Elector {
     early: BTreeMap<Position, Entry>,
     /// Version of an electorate that has left this voter out.
     left_out_by: Option<u64>,
+    /// This life of the process has led, or followed a lead whose records it had.
+    warm: bool,
 }
 
 impl Elector {
@@ -192,11 +201,12 @@ impl Elector {
             out.push(ElectorOutput::Journal(ElectionRecord::Life(fresh)));
         }
         let (seed, first_nonce) = (config.seed, config.first_nonce);
+        let lead = Lead::recover(config.lead.clone(), &written.records);
         let elector = Self {
             life: written.life.unwrap_or(fresh),
-            ballot: Ballot::recovered(written.promised, written.last, now, &config.lease),
+            ballot: Ballot::recovered(written.promised, written.last, now, &binding(&config, &lead)),
             electorate: written.electorate,
-            lead: Lead::recover(config.lead.clone(), &written.records),
+            lead,
             standing: Standing::Idle,
             floor: Term::default(),
             not_before: now,
@@ -207,6 +217,7 @@ impl Elector {
             incoming: None,
             early: BTreeMap::new(),
             left_out_by: None,
+            warm: false,
             config,
         };
         Ok((elector, out))

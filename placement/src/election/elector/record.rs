@@ -93,7 +93,7 @@ pub(super) fn to_pages(electorate: &Electorate, records: Vec<LeadRecord>) -> Vec
     let entries =
         std::iter::once(Entry::Electorate(electorate.clone())).chain(records.into_iter().map(Entry::Lead));
     // Records that are in a state were within the limit when they were written.
-    let bytes: Vec<u8> = entries.filter_map(|entry| wire::encode(&entry).ok()).flatten().collect();
+    let bytes = entries.filter_map(|entry| wire::encode(&entry).ok()).collect::<Vec<_>>().concat();
     bytes.chunks(PAGE_BYTES_MAX).map(|page| Opaque(page.to_vec())).collect()
 }
 

@@ -41,6 +41,8 @@ pub(super) struct Reign {
     give_up: BootTime,
     pub(super) next_tend: BootTime,
     next_send: BootTime,
+    /// The span for which a voter binds itself at least while it lacks this term's records, and so this lead's lease.
+    pub(super) first_lease: Micros,
 }
 
 impl Reign {
@@ -64,6 +66,7 @@ impl Reign {
             give_up: now + lease.duration,
             next_tend: now,
             next_send: now,
+            first_lease: lease.duration,
         }
     }
 
@@ -144,7 +147,7 @@ impl Elector {
         if reign.office.term() != term {
             return;
         }
-        reign.office.granted(voter, nonce, duration);
+        reign.office.granted(voter, nonce, if last.term == term { duration } else { reign.first_lease });
         self.note_stored(now, voter, last);
         self.open_if_won(now, out);
     }
@@ -165,7 +168,9 @@ impl Elector {
         let term = at.term;
         out.push(ElectorOutput::Journal(ElectionRecord::Opened(term)));
         out.push(ElectorOutput::Note(ElectorNote::Elected(term)));
-        self.feed_lead(now, vec![LeadInput::TakeOffice(term)], out);
+        let was_warm = std::mem::replace(&mut self.warm, true);
+        let input = if was_warm { LeadInput::TakeOffice(term) } else { LeadInput::TakeOfficeCold(term) };
+        self.feed_lead(now, vec![input], out);
     }
 
     /// Whether the lead has looked at the time a moment ago.

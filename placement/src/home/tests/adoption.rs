@@ -218,10 +218,35 @@ fn home_of_a_deleted_application_has_copies_dropped_also_by_who_was_away() {
 }
 
 #[test]
+fn restarted_home_has_a_copy_of_a_deleted_application_dropped_when_it_hears_of_one() {
+    let mut old = Play::of(OLD, vec![]);
+    old.apply(app(1, 100));
+    let epoch = old.epoch().unwrap();
+    old.delete();
+    let mut back = old.again();
+    back.keeps(&[KEEPER, OTHER]);
+    back.sees(&[KEEPER, OTHER], &[(KEEPER, epoch)]);
+    let told = dropped(&back.waits(Micros::from_secs(60)));
+    assert!(told.contains(&KEEPER) && !told.contains(&OTHER), "{told:?}");
+}
+
+#[test]
+fn restarted_home_deletes_nothing_because_an_adopter_had_a_copy_dropped() {
+    for (owner, deleted) in [(OLD, true), (OTHER, false)] {
+        let mut back = home_and_keeper(PartitionPolicy::Autonomous).0.again();
+        let answer = codeco_protocol::messages::CopyAnswer::Deleted(Epoch { number: 2, owner });
+        back.gets(KEEPER, M::CopyIs { app: AppUid(1), answer });
+        assert_eq!(back.home.apps().next().unwrap().1.deleting, deleted);
+    }
+}
+
+#[test]
 fn keeper_told_to_drop_its_copy_takes_none_that_comes_late() {
     let (mut old, mut keeper) = home_and_keeper(PartitionPolicy::Autonomous);
     old.now = old.now + Micros::from_secs(1);
-    let late = kept(&Play::of(OLD, old.journal.clone()).keeps(&[KEEPER]), KEEPER);
+    let mut restarted = old.again();
+    restarted.now = restarted.now + crate::home::INQUIRY_MAX;
+    let late = kept(&restarted.keeps(&[KEEPER]), KEEPER);
     let epoch = Epoch { number: 1, owner: OLD };
     // However many were dropped before.
     for other in 2..10_003 {

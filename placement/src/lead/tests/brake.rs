@@ -124,6 +124,17 @@ fn lead_that_takes_office_among_silent_nodes_does_not_take_their_copies_for_lost
 }
 
 #[test]
+fn lead_that_has_not_seen_a_copy_keeps_the_brake_on_when_an_inherited_debt_is_settled() {
+    let (play, _) = Play::misses_most(PartitionPolicy::Autonomous);
+    let mut next = Play::on(play.journal.clone());
+    next.joins(N4, 700);
+    next.hears_only(LONG, &[N4]);
+    let mut sent = next.reports(N1, 900, vec![]);
+    sent.extend(next.hears_only(Micros::from_secs(1), &[N1, N4]));
+    assert_eq!((reserve(&sent), next.missing()), (None, Some((2, 4, 1))));
+}
+
+#[test]
 fn lead_loses_nodes_one_after_the_other_over_a_long_time_without_brake() {
     let mut play = Play::with_nodes();
     play.joins(N3, 800);

@@ -12,7 +12,7 @@ use crate::api::placement::{
 use crate::api::quantity::Quantity;
 use crate::units::Micros;
 
-const RULES: [&str; 9] = [
+const RULES: [&str; 10] = [
     "replicas",
     "clusterSelector",
     "nodeSelector",
@@ -21,6 +21,7 @@ const RULES: [&str; 9] = [
     "partitionPolicy",
     "lostAfter",
     "onReconnect",
+    "coldStart",
     "disruptionBudget",
 ];
 
@@ -51,6 +52,7 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         partition_policy: fields.choice("partitionPolicy"),
         lost_after: fields.filled("lostAfter").and_then(|node| read_lost_after(&node)),
         on_reconnect: fields.choice("onReconnect"),
+        cold_start: fields.choice("coldStart"),
         disruption_budget: fields.get("disruptionBudget").and_then(|node| read_budget(&node)),
     }
 }

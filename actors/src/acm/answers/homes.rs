@@ -1,0 +1,142 @@
+//! The home of a name: this member, another one, or one that will not return.
+
+use std::time::{Duration, Instant};
+
+use codeco_placement::home::{Home, INQUIRY_MAX};
+use codeco_protocol::api::codes;
+use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
+
+use super::fleet::{MemberFleet, error, matches};
+use super::naming::called;
+use crate::acm::fleet::{ApiError, Filter};
+use crate::swm::actor::ask;
+
+/// Longest wait for a home to find out whose a name is: a little more than it takes for that.
+const VERDICT_WAIT: Duration = Duration::from_micros(INQUIRY_MAX.0 + 2_000_000);
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+
+impl MemberFleet {
+    /// An error if another member speaks for an application of this name, or did until it vanished, and this one does not.
+    pub(super) async fn is_ours(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
+        let (own, began) = (self.member.commons.own.id, Instant::now());
+        let heard: Vec<_> = self.member.commons.with_views(|views| {
+            let facts = views.iter().flat_map(|view| view.apps().map(move |app| (view.identity.id, app)));
+            let named = facts.filter(|(_, app)| app.namespace == *namespace && app.name == *name);
+            // A keeper's word counts only where the home's own is missing: the copy may have outlived a deletion.
+            let has_view = |home| views.iter().any(|view| view.identity.id == home);
+            let counts = named
+                .filter(|(by, app)| *by == app.epoch.owner || !(app.deleting || has_view(app.epoch.owner)));
+            counts.map(|(_, app)| (app.uid, app.epoch)).collect()
+        });
+        loop {
+            let (of, called, heard) = (namespace.clone(), name.clone(), heard.clone());
+            let look = move |home: &Home| match home.find(&of, &called) {
+                Some((_, app)) => (app.is_in_doubt(), None),
+                None => {
+                    let forgotten = heard.iter().any(|(uid, epoch)| home.has_forgotten(*uid, *epoch));
+                    let others =
+                        heard.iter().filter(|(uid, epoch)| epoch.owner != own && !home.has_deleted(*uid));
+                    (forgotten, others.map(|(_, epoch)| *epoch).max())
+                }
+            };
+            match self.look_at_home(look).await? {
+                (_, Some(epoch)) => return Err(self.elsewhere(namespace, name, epoch.owner)),
+                (true, None) if began.elapsed() < VERDICT_WAIT => tokio::time::sleep(LOOK_PAUSE).await,
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    /// An error if an application that was just created gives way to one that another home took a moment earlier.
+    pub(super) async fn keeps_its_name(
+        &self,
+        uid: AppUid,
+        namespace: &Namespace,
+        name: &AppName,
+    ) -> Result<(), ApiError> {
+        let Ok(Some(rival)) = self.look_at_home(move |home| home.earlier_home(uid)).await else {
+            return Ok(());
+        };
+        let began = Instant::now();
+        while began.elapsed() < VERDICT_WAIT {
+            if !self
+                .look_at_home(move |home| home.apps().any(|(own, app)| own == uid && !app.deleting))
+                .await?
+            {
+                return Err(self.elsewhere(namespace, name, rival));
+            }
+            tokio::time::sleep(LOOK_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Makes this hub the home of an application, from a keeper's copy.
+    pub(super) async fn become_home(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
+        let object = Some(format!("app/{name}"));
+        let refused = |why: &str, next| {
+            error(
+                409,
+                codes::APP_NOT_TAKEN_OVER,
+                object.clone(),
+                format!("app {namespace}/{name} stays as it is: {why}"),
+                next,
+            )
+        };
+        if !self.member.commons.own.is_hub() {
+            return Err(refused("only hubs take applications over", "ask a hub"));
+        }
+        let filter =
+            Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
+        let (apps, _) = self.all_apps(&filter).await?;
+        let named = apps.into_iter().filter(|found| matches(&filter, found) && found.home.is_some());
+        let Some(found) = named.max_by_key(|found| found.app.epoch) else {
+            if self.apps_now().await?.iter().any(|own| matches(&filter, own)) {
+                return Ok(());
+            }
+            let message = format!("no member that can be asked keeps a copy of app {namespace}/{name}");
+            return Err(error(
+                404,
+                codes::APP_NOT_FOUND,
+                object,
+                message,
+                "`codeco get apps -A` lists what is known",
+            ));
+        };
+        let taken =
+            ask(&self.home, move |home, now, out| home.take_over(now, found.uid, &found.app, out)).await;
+        let next = "`codeco get apps -o wide` names the home of each application";
+        taken.map_err(|e| unavailable(&e))?.map_err(|why| refused(&why.to_string(), next))
+    }
+
+    fn elsewhere(&self, namespace: &Namespace, name: &AppName, home: MemberId) -> ApiError {
+        let view = self.member.commons.view(home);
+        let at = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), called);
+        let api = view
+            .and_then(|view| view.api())
+            .map_or_else(String::new, |api| format!(", whose API is at https://{api}"));
+        let message = format!("app {namespace}/{name} has its home at {at}{api}; nothing was changed here");
+        let next = format!(
+            "ask that member, with a context that names it: `codeco context import`; if it will not return: \
+             `codeco take-over app {name} -n {namespace}`"
+        );
+        error(409, codes::APP_ELSEWHERE, Some(format!("app/{name}")), message, &next)
+    }
+
+    pub(super) async fn look_at_home<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Home) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        ask(&self.home, |home, _, _| look(home)).await.map_err(|e| unavailable(&e))
+    }
+}
+
+fn unavailable(why: &dyn std::fmt::Display) -> ApiError {
+    let next = "wait a moment; `codeco get events` says why the hub's home does not answer";
+    error(
+        503,
+        codes::HOME_UNAVAILABLE,
+        None,
+        format!("the hub cannot read its applications now: {why}"),
+        next,
+    )
+}

@@ -1,0 +1,158 @@
+//! Replicas that may run once only and run twice all the same: after a wrong word of an operator, or where two homes that do
+//! not hear each other have taken one name. Copies are counted by name, in the words of their nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use codeco_placement::home::{App, Home};
+use codeco_protocol::api::{Condition, ConditionStatus, EventType};
+use codeco_protocol::gossip::{Liveness, View};
+use codeco_protocol::ids::{AppName, Namespace, ServiceName};
+use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
+use codeco_protocol::workload::PartitionPolicy;
+
+use super::answers::{blind, called};
+use crate::clock::{boot_now, wall_now};
+use crate::evidence::Note;
+use crate::fabric::Commons;
+use crate::process::{Member, Metric, MetricKind};
+
+/// Pause between two looks.
+const LOOK_PAUSE: Micros = Micros::from_secs(1);
+/// Two copies count when seen for so long: after a move or a death, news of the old one's end may come after those of the new.
+const SEEN_FOR: Micros = Micros::from_secs(4);
+
+/// A replica by name.
+type Name = (Namespace, AppName, ServiceName, u32);
+
+#[derive(Debug)]
+struct Double {
+    /// Places and tokens, for people.
+    copies: String,
+    first_seen: BootTime,
+    /// Set once it counts.
+    since: Option<WallTime>,
+}
+
+/// The doubles among the applications that a member speaks for or keeps copies of.
+#[derive(Debug, Default)]
+pub struct Doubles(Mutex<(BootTime, BTreeMap<Name, Double>)>);
+
+impl Doubles {
+    fn state(&self) -> MutexGuard<'_, (BootTime, BTreeMap<Name, Double>)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Looks if that is due, and makes an event of each new double.
+    pub(super) fn look(&self, member: &Member, home: &Home) {
+        let (now, mut state) = (boot_now(), self.state());
+        let (due, known) = &mut *state;
+        if now < *due {
+            return;
+        }
+        *due = now + LOOK_PAUSE;
+        let found = fenced_twice(&member.commons, home, now);
+        known.retain(|name, double| found.get(name) == Some(&double.copies));
+        for (name, copies) in found {
+            let object = format!("{}/{}-{}", name.1, name.2, name.3);
+            let double = known.entry(name).or_insert(Double { copies, first_seen: now, since: None });
+            if double.since.is_none() && now.since(double.first_seen) >= SEEN_FOR {
+                double.since = Some(wall_now());
+                let message = format!("may run once only, and runs {}", double.copies);
+                let (kind, reason, object_kind) = (EventType::Warning, "RunsTwice", "Replica");
+                member.events.tell(Note { kind, reason, object_kind, object, message });
+            }
+        }
+    }
+
+    /// The condition of an application, while a replica of it runs twice.
+    pub(super) fn condition(&self, namespace: &Namespace, app: &AppName) -> Option<Condition> {
+        let state = self.state();
+        let of_app = state
+            .1
+            .iter()
+            .filter(|(name, double)| (&name.0, &name.1) == (namespace, app) && double.since.is_some());
+        let (since, said): (Vec<_>, Vec<_>) = of_app
+            .map(|(name, double)| (double.since, format!("{}-{} runs {}", name.2, name.3, double.copies)))
+            .unzip();
+        Some(Condition {
+            kind: "RunsTwice".into(),
+            status: ConditionStatus::True,
+            reason: "TwoCopies".into(),
+            message: said.join("; "),
+            last_transition_time: since.into_iter().flatten().min()?,
+        })
+    }
+
+    /// One sample for each double.
+    pub fn metric(&self) -> Metric {
+        let state = self.state();
+        let counted = state.1.iter().filter(|(_, double)| double.since.is_some());
+        let samples = counted.map(|((namespace, app, service, index), double)| {
+            let labels = vec![
+                ("app_namespace", namespace.to_string()),
+                ("app", app.to_string()),
+                ("app_replica", format!("{service}-{index}")),
+                ("copies", double.copies.clone()),
+            ];
+            (labels, 1.0)
+        });
+        Metric {
+            name: "replica_runs_twice",
+            help: "Replicas that may run once only and run twice, one sample for each.",
+            kind: MetricKind::Gauge,
+            samples: samples.collect(),
+        }
+    }
+}
+
+fn fenced_services(app: &App) -> impl Iterator<Item = &ServiceName> {
+    app.spec.services.iter().filter(|s| s.spec.partition == PartitionPolicy::Fence).map(|s| &s.name)
+}
+
+fn fenced_twice(commons: &Commons, home: &Home, now: BootTime) -> BTreeMap<Name, String> {
+    let own: BTreeMap<_, _> = home.apps().filter(|(_, app)| fenced_services(app).next().is_some()).collect();
+    // A hub hears all nodes, so it also looks after the applications of agents.
+    let kept: BTreeMap<_, _> =
+        home.copies().filter(|(_, copy)| copy.adoptable.fenced && commons.own.is_hub()).collect();
+    if own.is_empty() && kept.is_empty() {
+        return BTreeMap::new();
+    }
+    let is_fenced = |uid, service: &ServiceName| {
+        let copy = kept.get(&uid).and_then(|copy| copy.app(uid));
+        own.get(&uid)
+            .copied()
+            .or(copy.as_ref())
+            .is_some_and(|app| fenced_services(app).any(|name| name == service))
+    };
+    let own_view = commons.own_view(now);
+    commons.with_views(|views| {
+        let is_heard = |view: &&View| commons.liveness(view.identity.id) == Some(Liveness::Alive);
+        let mut running: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for view in views.iter().filter(is_heard).chain([&own_view]).filter(|view| !is_blind(view)) {
+            for fact in view
+                .replicas()
+                .filter(|fact| (fact.state.held, fact.state.run) == (HeldPhase::Committed, RunPhase::Ready))
+            {
+                let name = (&fact.namespace, &fact.app, &fact.replica.service, fact.replica.index);
+                running.entry(name).or_default().push((view, fact));
+            }
+        }
+        running.retain(|name, copies| {
+            copies.len() > 1 && copies.iter().any(|(_, fact)| is_fenced(fact.replica.app, name.2))
+        });
+        let described = running.into_iter().map(|((namespace, app, service, index), copies)| {
+            let places: BTreeSet<String> = copies
+                .iter()
+                .map(|(view, fact)| format!("on {} under token {}", called(view), fact.token))
+                .collect();
+            ((namespace.clone(), app.clone(), service.clone(), index), Vec::from_iter(places).join(" and "))
+        });
+        described.collect()
+    })
+}
+
+fn is_blind(view: &View) -> bool {
+    view.member().and_then(|member| blind(member.not_ready.as_deref()?)).is_some()
+}

@@ -1,0 +1,30 @@
+//! `codeco take-over`.
+
+use clap::Args;
+use codeco_protocol::ids::AppName;
+
+use super::NamespaceArg;
+use crate::failure::Failure;
+use crate::object::{Kind, checked, name_of};
+use crate::session::Session;
+
+/// Arguments of `take-over`.
+#[derive(Debug, Args)]
+pub(crate) struct TakeOverArgs {
+    /// app/NAME or app NAME.
+    #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
+    object: Vec<String>,
+    #[command(flatten)]
+    namespace: NamespaceArg,
+}
+
+impl TakeOverArgs {
+    pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let name: AppName = checked(&name_of(&self.object, Kind::App)?)?;
+        session.client()?.take_over(&checked(&self.namespace.namespace)?, &name)?;
+        Ok(writeln!(
+            session.stdout,
+            "app/{name} taken over: what runs is left alone; apply or delete it here from now on"
+        )?)
+    }
+}

@@ -1,0 +1,61 @@
+//! The socket between the guard and a container's init. Neither end ever waits for the other.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::Shutdown;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::unix::net::UnixStream;
+
+use bincode::{Decode, Encode};
+
+use super::{decode, encode};
+
+/// One end of it.
+#[derive(Debug)]
+pub(super) struct Line {
+    socket: UnixStream,
+    received: Vec<u8>,
+    ended: bool,
+}
+
+impl Line {
+    pub(super) fn new(socket: UnixStream) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        Ok(Self { socket, received: Vec::new(), ended: false })
+    }
+
+    /// Becomes readable with the next message; `None` once no more can come.
+    pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
+        (!self.ended).then(|| self.socket.as_fd())
+    }
+
+    /// A message is lost only to an end that is gone or has not read for hundreds of messages.
+    pub(super) fn send(&mut self, message: &impl Encode) {
+        if let Ok(frame) = encode(message) {
+            let _ = self.socket.write_all(&frame);
+        }
+    }
+
+    /// The next message, if one has come.
+    pub(super) fn receive<T: Decode<()>>(&mut self) -> Option<T> {
+        let mut chunk = [0; 1_024];
+        while !self.ended {
+            match decode(&mut self.received) {
+                Ok(Some(message)) => return Some(message),
+                Ok(None) => match self.socket.read(&mut chunk) {
+                    Ok(len @ 1..) => self.received.extend_from_slice(&chunk[..len]),
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
+                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                    Ok(0) | Err(_) => self.ended = true,
+                },
+                Err(_) => self.ended = true,
+            }
+        }
+        None
+    }
+
+    /// Sends nothing more; the other end can still be heard.
+    pub(super) fn hang_up(&self) {
+        // It fails only where the other end is gone.
+        let _ = self.socket.shutdown(Shutdown::Write);
+    }
+}

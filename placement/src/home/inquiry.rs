@@ -1,0 +1,182 @@
+//! A journal that can be read may still be old: a backup, a snapshot, an empty disk.
+//!
+//! So a home that starts asks the keepers of each application for their copies, takes one that has come further, and offers
+//! nothing before. It also asks for applications that others keep in its name and that it does not know. Keepers that stay
+//! silent are not waited for long, because a home must decide on without them; then leads are the last to know (`strays`).
+
+use std::collections::BTreeSet;
+
+use codeco_protocol::ids::{AppUid, MemberId};
+use codeco_protocol::messages::{ControlMessage, CopyAnswer};
+use codeco_protocol::token::Epoch;
+use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::wire::{self, Opaque};
+
+use super::{APPS_MAX, App, AppRecords, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, KEEPERS};
+use crate::rules::Rule;
+
+/// Longest wait for keepers, from the first moment in which a cluster can be reached.
+pub const INQUIRY_MAX: Micros = Micros::from_secs(5);
+
+/// The questions about one application.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Inquiry {
+    pub(super) awaited: BTreeSet<MemberId>,
+    pub(super) until: Option<BootTime>,
+}
+
+impl App {
+    /// Its keepers are being asked: nothing is decided about it.
+    #[must_use]
+    pub fn is_in_doubt(&self) -> bool {
+        self.inquiry.is_some() && !self.retired
+    }
+
+    pub(super) fn begin_inquiry(&mut self) {
+        let asks = !self.given_to.is_empty() && !self.deleting && Rule::HomeAsksKeepers.holds();
+        self.inquiry = asks.then(|| Inquiry { awaited: self.given_to.clone(), until: None });
+    }
+
+    /// A keeper has dropped its copy under that epoch. An adopter also has copies dropped when it gives way to another.
+    fn was_deleted_under(&self, epoch: Epoch) -> bool {
+        let by_an_adopter =
+            epoch.owner != self.epoch.owner && self.spec.context.demands.adopt_after.is_some();
+        epoch >= self.epoch && !by_an_adopter && !self.deleting
+    }
+
+    /// `other` is a later state of the same application. Compares only what never goes back.
+    #[must_use]
+    pub fn is_behind(&self, other: &App) -> bool {
+        let none = HomeReplica::default();
+        let replica_is_behind = |(key, theirs): (_, &HomeReplica)| {
+            let own = self.replicas.get(key).unwrap_or(&none);
+            let wanted =
+                |id| theirs.mandate.iter().chain(&theirs.lost).any(|held| held.id == id && !held.recalling);
+            let own_wanted = own.mandate.as_ref().filter(|held| !held.recalling);
+            own.next_mandate < theirs.next_mandate
+                || own_wanted.is_some_and(|held| held.id.0 < theirs.next_mandate && !wanted(held.id))
+        };
+        let gist = |app: &App| (app.deleting, app.epoch, app.generation);
+        gist(self) < gist(other)
+            || (gist(self) == gist(other) && !self.deleting && other.replicas.iter().any(replica_is_behind))
+    }
+}
+
+impl Home {
+    /// Asks what is unanswered, and ends inquiries whose time is over.
+    pub(super) fn inquire(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+        let connected = self.clusters.values().any(|facts| facts.reachable);
+        let is_due = now >= self.asks_at;
+        let mut questions = Vec::new();
+        for (uid, app) in &mut self.apps {
+            let Some(inquiry) = &mut app.inquiry else { continue };
+            inquiry.until = inquiry.until.or(connected.then_some(now + INQUIRY_MAX));
+            if inquiry.until.is_some_and(|until| now >= until) {
+                app.inquiry = None;
+            } else if is_due {
+                questions.extend(inquiry.awaited.iter().map(|member| (*member, *uid)));
+            }
+        }
+        if !is_due {
+            return;
+        }
+        for (uid, holders) in &self.watching.others.keep {
+            let missed = holders.iter().filter(|(_, epoch)| self.has_forgotten(*uid, *epoch));
+            questions.extend(missed.map(|(member, _)| (*member, *uid)));
+        }
+        for (to, app) in questions.into_iter().filter(|(to, _)| self.keepers.contains(to)) {
+            self.asks_at = now + self.config.resend;
+            out.push(HomeOutput::Send { to, message: ControlMessage::AskCopy { app } });
+        }
+    }
+
+    /// An application of this home under that epoch is neither in its journal nor deleted.
+    #[must_use]
+    pub fn has_forgotten(&self, app: AppUid, epoch: Epoch) -> bool {
+        epoch.owner == self.config.id
+            && !self.apps.contains_key(&app)
+            && !self.copies.contains_key(&app)
+            && self.apps.len() < APPS_MAX
+            && self.tombstones.rules_out(app, epoch)
+    }
+
+    /// The keeper's side. A copy goes to its home only.
+    pub(super) fn answer_inquiry(&self, from: MemberId, app: AppUid, out: &mut Vec<HomeOutput>) {
+        let answer = match (self.copies.get(&app), self.tombstones.of(app)) {
+            (Some(copy), _) if copy.epoch.owner == from => CopyAnswer::Kept(copy.records.clone()),
+            (None, Some(epoch)) if !self.apps.contains_key(&app) => CopyAnswer::Deleted(epoch),
+            _ => CopyAnswer::Unknown,
+        };
+        out.push(HomeOutput::Send { to: from, message: ControlMessage::CopyIs { app, answer } });
+    }
+
+    pub(super) fn hear_keeper(
+        &mut self,
+        from: MemberId,
+        uid: AppUid,
+        answer: CopyAnswer,
+        out: &mut Vec<HomeOutput>,
+    ) {
+        let own = self.apps.get(&uid);
+        let awaits = |app: &App| app.inquiry.as_ref().is_some_and(|inquiry| inquiry.awaited.contains(&from));
+        if own.is_some_and(|app| app.retired || !awaits(app)) {
+            return;
+        }
+        match (answer, own) {
+            (CopyAnswer::Kept(records), _) => self.catch_up(uid, records, out),
+            (CopyAnswer::Deleted(epoch), Some(app)) if app.was_deleted_under(epoch) => {
+                let name = app.spec.context.name.clone();
+                self.record(HomeRecord::Deleting { app: uid }, out);
+                out.push(HomeOutput::Note(HomeNote::CaughtUp(uid, name)));
+            }
+            _ => {}
+        }
+        if let Some(app) = self.apps.get_mut(&uid) {
+            app.inquiry.take_if(|inquiry| inquiry.awaited.remove(&from) && inquiry.awaited.is_empty());
+        }
+    }
+
+    fn catch_up(&mut self, uid: AppUid, records: Opaque, out: &mut Vec<HomeOutput>) {
+        let Ok(AppRecords(list)) = wire::decode(&records) else { return };
+        let Some(theirs) = Home::app_of(uid, &list, &[]).filter(|app| app.epoch.owner == self.config.id)
+        else {
+            return;
+        };
+        let own = self.apps.get(&uid);
+        if !own.map_or_else(|| self.has_forgotten(uid, theirs.epoch), |own| own.is_behind(&theirs)) {
+            return;
+        }
+        let is_new = own.is_none();
+        self.record(HomeRecord::Restored { app: uid, epoch: theirs.epoch, records }, out);
+        out.push(HomeOutput::Note(HomeNote::CaughtUp(uid, theirs.spec.context.name)));
+        if is_new {
+            self.delete_earlier_namesakes(uid, out);
+            // This keeper may have missed its deletion: the others are asked too.
+            self.note_likely_keepers(uid, out);
+            self.apps.get_mut(&uid).into_iter().for_each(App::begin_inquiry);
+        }
+    }
+
+    /// Counts as keepers the members that say they are, and those that this home would have chosen.
+    pub(super) fn note_likely_keepers(&mut self, app: AppUid, out: &mut Vec<HomeOutput>) {
+        let holders = self.watching.others.keep.get(&app).into_iter().flatten().map(|(member, _)| member);
+        for member in holders.chain(self.keepers.iter().take(KEEPERS)).copied().collect::<BTreeSet<_>>() {
+            self.record(HomeRecord::GivenTo { app, member }, out);
+        }
+    }
+
+    pub(super) fn replay_restored(&mut self, uid: AppUid, epoch: Epoch, records: &[u8]) {
+        let Ok(AppRecords(records)) = wire::decode(records) else { return };
+        let Some(mut app) = Home::app_of(uid, &records, &[]) else { return };
+        (app.kept.revision, app.kept.specified) = (self.config.first_revision, self.config.first_revision);
+        if let Some(before) = self.apps.remove(&uid) {
+            (app.given_to, app.inquiry, app.taken_over) =
+                (before.given_to, before.inquiry, before.taken_over);
+        }
+        if app.epoch != epoch {
+            (app.former, app.taken_over, app.epoch) = (Some(app.epoch.owner), true, epoch);
+        }
+        self.copies.remove(&uid);
+        self.apps.insert(uid, app);
+    }
+}

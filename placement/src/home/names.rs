@@ -1,0 +1,188 @@
+//! One name, one application. Homes take names without asking each other, so two may take the same one: the application with
+//! the higher epoch, which is the later one, gives way as soon as its home hears of the other.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace, ReplicaId};
+use codeco_protocol::messages::{HELD_HERE, NAME_TAKEN};
+use codeco_protocol::token::Epoch;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::bidding::Bidding;
+use super::foreign::NUMBER_MAX;
+use super::inquiry::INQUIRY_MAX;
+use super::{Adoptable, App, Home, HomeNote, HomeOutput, HomeRecord};
+use crate::rules::Rule;
+
+/// An application gives way to a claim that lasts so long: the other home may have come from a
+/// backup, and be about to learn that its application was deleted.
+const PATIENCE: Micros = Micros(INQUIRY_MAX.0 + 1_000_000);
+/// One that was just created waits only for news that are under way.
+const PATIENCE_OF_THE_NEW: Micros = Micros::from_millis(500);
+/// An application counts as just created for so long.
+pub(super) const NEW_FOR: Micros = Micros::from_secs(5);
+
+/// An application that a living member speaks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Claim {
+    /// Namespace.
+    pub namespace: Namespace,
+    /// Name.
+    pub name: AppName,
+    /// Uid.
+    pub uid: AppUid,
+    /// Its home's right.
+    pub epoch: Epoch,
+    /// It is being deleted.
+    pub deleting: bool,
+}
+
+impl App {
+    /// The other application of its name, if its home has heard of one.
+    #[must_use]
+    pub fn rival(&self) -> Option<&Claim> {
+        self.rival.as_ref().map(|(claim, _)| claim)
+    }
+
+    /// The reason why no cluster is given a further replica now.
+    fn contested(&self) -> Option<String> {
+        let rival = self.rival().filter(|_| Adoptable::of(self).fenced)?;
+        Some(format!(
+            "{NAME_TAKEN}: home {} has it for app {}; the later one is deleted",
+            rival.epoch.owner, rival.uid
+        ))
+    }
+
+    /// A reason against every cluster: a copy of that name may run somewhere.
+    pub(super) fn veto(&self, now: BootTime, replica: &ReplicaId, bidding: &Bidding) -> Option<String> {
+        if let Some(cluster) = self.may_run_unleased(&replica.service, replica.index) {
+            return Some(format!(
+                "cluster {cluster} may still run a copy that needs no lease; if it does not: `codeco cluster lost {cluster}`"
+            ));
+        }
+        let entry = self.replica(&replica.service, replica.index)?;
+        let declined = entry
+            .declined
+            .iter()
+            .filter(|(_, (until, _))| *until > now)
+            .map(|(cluster, (_, why))| (cluster, why));
+        let lines =
+            bidding.answers.iter().flat_map(|(cluster, lines)| lines.iter().map(move |line| (cluster, line)));
+        let refused = lines.filter_map(|(cluster, line)| {
+            Some((cluster, line.answer.as_ref().err().filter(|_| line.replica == *replica)?))
+        });
+        let may_lag = self.inherited && !bidding.is_plan() && Rule::HomeHearsLeads.holds();
+        for (cluster, why) in refused.chain(declined) {
+            if why.starts_with(NAME_TAKEN) {
+                return Some(why.clone());
+            }
+            if why == HELD_HERE
+                && may_lag
+                && entry.mandate.iter().chain(&entry.lost).all(|held| held.cluster != *cluster)
+            {
+                return Some(format!("cluster {cluster} has a mandate for it that the home's journal lacks"));
+            }
+        }
+        let refused = self.name_refused.as_ref().filter(|(_, until)| now < *until);
+        self.contested().or_else(|| refused.map(|(why, _)| why.clone()))
+    }
+
+    /// One refusal holds back all of an application that runs nowhere yet: its rival's other replicas may be between clusters.
+    pub(super) fn note_refused_name(&mut self, now: BootTime, bidding: &Bidding) {
+        let mut refusals = bidding.answers.values().flatten().filter_map(|line| line.answer.as_ref().err());
+        if let Some(why) = refusals.find(|why| why.starts_with(NAME_TAKEN)).filter(|_| !self.is_placed()) {
+            self.name_refused = Some((why.clone(), now + PATIENCE));
+        }
+    }
+
+    fn is_placed(&self) -> bool {
+        self.replicas.values().any(|replica| replica.newest().is_some())
+    }
+}
+
+impl Home {
+    /// Sets the names of this home against the claims of others.
+    pub(super) fn settle_names(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+        if self.apps.is_empty() || !Rule::LaterHomeGivesWay.holds() {
+            return;
+        }
+        let others = &self.watching.others;
+        let mut claims: BTreeMap<_, Vec<&Claim>> = BTreeMap::new();
+        for claim in others
+            .claims
+            .iter()
+            .filter(|claim| claim.epoch.number < NUMBER_MAX && !self.has_deleted(claim.uid))
+        {
+            claims.entry((&claim.namespace, &claim.name)).or_default().push(claim);
+        }
+        let (mut records, mut notes) = (Vec::new(), Vec::new());
+        for (uid, app) in self.apps.iter_mut().filter(|(_, app)| !app.deleting && !app.is_in_doubt()) {
+            let context = &app.spec.context;
+            let rivals = claims.get(&(&context.namespace, &context.name)).into_iter().flatten();
+            let first =
+                rivals.filter(|claim| claim.uid != *uid).min_by_key(|claim| (claim.deleting, claim.epoch));
+            let before = app.rival.take();
+            let since =
+                before.as_ref().filter(|(known, _)| first == Some(&known)).map_or(now, |(_, since)| *since);
+            app.rival = first.map(|claim| ((*claim).clone(), since));
+            app.name_refused.take_if(|_| first.is_none() && before.is_some());
+            let patience = if since < app.new_until { PATIENCE_OF_THE_NEW } else { PATIENCE };
+            match (first, before) {
+                (Some(rival), _)
+                    if !rival.deleting && rival.epoch < app.epoch && now.since(since) >= patience =>
+                {
+                    records.push(HomeRecord::Deleting { app: *uid });
+                    notes.push(HomeNote::GaveWay(*uid, (*rival).clone()));
+                }
+                // The later one may have run first: storage that has seen its token must accept this one's.
+                (None, Some((gone, _)))
+                    if gone.epoch > app.epoch
+                        && others.alive.contains(&gone.epoch.owner)
+                        && !app.is_placed() =>
+                {
+                    let epoch = Epoch { number: gone.epoch.number + 1, ..app.epoch };
+                    let (generation, spec, created) = (app.generation, app.spec.clone(), app.created);
+                    records.push(HomeRecord::Applied { app: *uid, epoch, generation, spec, created });
+                }
+                _ => {}
+            }
+        }
+        records.into_iter().for_each(|record| self.record(record, out));
+        out.extend(notes.into_iter().map(HomeOutput::Note));
+    }
+
+    /// The home of an earlier application with the name of `uid`. A copy tells of it before gossip does.
+    #[must_use]
+    pub fn earlier_home(&self, uid: AppUid) -> Option<MemberId> {
+        let app = self.apps.get(&uid)?;
+        let is_namesake = |other: App| {
+            let (own, theirs) = (&app.spec.context, &other.spec.context);
+            !other.deleting && own.namespace == theirs.namespace && own.name == theirs.name
+        };
+        let just_before =
+            |epoch: Epoch| epoch < app.epoch && app.epoch.number - epoch.number < NEW_FOR.0 / 1_000;
+        let kept = self
+            .copies()
+            .find(|(uid, copy)| just_before(copy.epoch) && copy.app(*uid).is_some_and(is_namesake));
+        let heard = app.rival().filter(|rival| !rival.deleting && rival.epoch < app.epoch);
+        heard.map(|rival| rival.epoch.owner).or(kept.map(|(_, copy)| copy.epoch.owner))
+    }
+
+    /// This home has deleted the application.
+    #[must_use]
+    pub fn has_deleted(&self, app: AppUid) -> bool {
+        self.tombstones.of(app).is_some_and(|epoch| epoch.owner == self.config.id)
+    }
+
+    /// A home takes a name again only after a deletion: of two own applications that a keeper's copy has brought together,
+    /// the earlier one is void.
+    pub(super) fn delete_earlier_namesakes(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
+        let name = |app: &App| (app.spec.context.namespace.clone(), app.spec.context.name.clone());
+        let Some(wanted) = self.apps.get(&uid).map(name) else { return };
+        let namesakes = self.apps().filter(|(_, app)| !app.deleting && name(app) == wanted);
+        let mut namesakes: Vec<_> = namesakes.map(|(uid, app)| (app.epoch, uid)).collect();
+        namesakes.sort_unstable();
+        namesakes.pop();
+        namesakes.into_iter().for_each(|(_, app)| self.record(HomeRecord::Deleting { app }, out));
+    }
+}

@@ -1,0 +1,69 @@
+//! Mandates that a lead has and its home does not know: the disk of one of them has gone back in time.
+
+use codeco_protocol::ids::{ClusterName, ReplicaId};
+use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::token::{Epoch, MandateId, Term};
+
+use super::foreign::NUMBER_MAX;
+use super::{App, Home, HomeNote, HomeOutput, HomeRecord};
+use crate::rules::Rule;
+
+/// A mandate in the words of the lead that has it.
+pub(super) struct Holding<'a> {
+    pub(super) cluster: &'a ClusterName,
+    pub(super) term: Term,
+    pub(super) epoch: Epoch,
+    pub(super) mandate: MandateId,
+    pub(super) replica: &'a ReplicaId,
+}
+
+/// Keepers speak first, and mandates of a retired application may be its successor's.
+fn is_open_to_leads(app: &App) -> bool {
+    !app.retired && app.inquiry.as_ref().is_none_or(|inquiry| inquiry.awaited.is_empty())
+}
+
+impl Home {
+    /// Takes up a mandate later than any in the journal: this home gave it after its backup was made.
+    pub(super) fn learn_mandate(&mut self, holding: &Holding<'_>, out: &mut Vec<HomeOutput>) {
+        let &Holding { cluster, term, epoch, mandate, replica } = holding;
+        let may_lag = |app: &&App| app.inherited && app.epoch == epoch && is_open_to_leads(app);
+        let Some(app) = self.apps.get(&replica.app).filter(may_lag) else { return };
+        let Some(entry) = app.replica(&replica.service, replica.index) else { return };
+        if !(entry.next_mandate..=NUMBER_MAX).contains(&mandate.0) || !Rule::HomeHearsLeads.holds() {
+            return;
+        }
+        // The owner may have asked for more replicas since: a backup is no order to stop them.
+        if !app.deleting && !app.wants(&replica.service, replica.index) {
+            return;
+        }
+        let note = HomeNote::CaughtUp(replica.app, app.spec.context.name.clone());
+        if let Some(earlier) = entry.mandate.as_ref().map(|held| held.id) {
+            self.record(HomeRecord::Lost { replica: replica.clone(), mandate: earlier, recalled: true }, out);
+        }
+        self.record(
+            HomeRecord::Mandated { replica: replica.clone(), mandate, cluster: cluster.clone() },
+            out,
+        );
+        self.record(HomeRecord::Offered { replica: replica.clone(), mandate, term }, out);
+        out.push(HomeOutput::Note(note));
+    }
+
+    /// Recalls a mandate that the journal shows to be void. One of which it says nothing is left alone.
+    pub(super) fn recall_if_void(&self, holding: &Holding<'_>, out: &mut Vec<HomeOutput>) {
+        let &Holding { cluster, term, epoch, mandate, replica } = holding;
+        let is_void = match self.apps.get(&replica.app) {
+            None => {
+                self.tombstones.of(replica.app).is_some_and(|gone| gone.owner == epoch.owner && gone >= epoch)
+            }
+            Some(app) => app.replica(&replica.service, replica.index).is_some_and(|entry| {
+                let mut known = entry.mandate.iter().chain(&entry.lost);
+                let is_out = known.any(|held| held.id == mandate && held.cluster == *cluster);
+                is_open_to_leads(app) && !is_out && mandate.0 < entry.next_mandate
+            }),
+        };
+        if is_void && epoch.owner == self.config.id {
+            let message = ControlMessage::Recall { epoch, mandate, replica: replica.clone() };
+            out.push(HomeOutput::Send { to: term.owner, message });
+        }
+    }
+}

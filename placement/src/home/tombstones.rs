@@ -1,0 +1,63 @@
+//! Applications that are gone, so that an old disk elsewhere cannot bring one back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codeco_protocol::ids::AppUid;
+use codeco_protocol::token::Epoch;
+
+/// Most that are remembered: those created first are forgotten first.
+const TOMBSTONES_MAX: usize = 10_000;
+
+/// Deleted applications of this home, and those whose copies it has dropped.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Tombstones {
+    epochs: BTreeMap<AppUid, Epoch>,
+    by_age: BTreeSet<(Epoch, AppUid)>,
+}
+
+impl Tombstones {
+    pub(super) fn add(&mut self, app: AppUid, epoch: Epoch) {
+        if let Some(before) = self.epochs.insert(app, epoch) {
+            self.by_age.remove(&(before, app));
+        }
+        self.by_age.insert((epoch, app));
+        if self.by_age.len() > TOMBSTONES_MAX
+            && let Some((_, oldest)) = self.by_age.pop_first()
+        {
+            self.epochs.remove(&oldest);
+        }
+    }
+
+    /// The epoch under which an application has gone.
+    pub(super) fn of(&self, app: AppUid) -> Option<Epoch> {
+        self.epochs.get(&app).copied()
+    }
+
+    /// The application would be among them if it had been deleted here. Versions that numbered epochs from 1 kept none.
+    pub(super) fn rules_out(&self, app: AppUid, epoch: Epoch) -> bool {
+        let oldest = self.by_age.first().filter(|_| self.by_age.len() == TOMBSTONES_MAX);
+        epoch.is_dated() && self.of(app).is_none() && oldest.is_none_or(|(oldest, _)| *oldest < epoch)
+    }
+
+    /// All of them, by rising epoch.
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (Epoch, AppUid)> {
+        self.by_age.iter().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tombstone_that_was_forgotten_or_never_kept_rules_nothing_out() {
+        let epoch = |number: u64| Epoch { number: (1 << 34) + number, ..Epoch::default() };
+        let mut tombstones = Tombstones::default();
+        assert!(tombstones.rules_out(AppUid(0), epoch(0)));
+        assert!(!tombstones.rules_out(AppUid(0), Epoch { number: 1, ..Epoch::default() }));
+        (0..=TOMBSTONES_MAX as u64).for_each(|number| tombstones.add(AppUid(number.into()), epoch(number)));
+        assert_eq!((tombstones.of(AppUid(0)), tombstones.of(AppUid(1))), (None, Some(epoch(1))));
+        assert!(!tombstones.rules_out(AppUid(0), epoch(0)));
+        assert!(tombstones.rules_out(AppUid(u128::MAX), epoch(5)));
+    }
+}

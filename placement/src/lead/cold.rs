@@ -1,0 +1,66 @@
+//! Mandates that a cluster knows from its disks alone.
+//!
+//! While a site was off it may have been declared lost, and its disks may be a snapshot's. So after a cold start a replica
+//! that may run once only waits until its home offers it to the new term, unless its copy still runs or its owner has said
+//! `coldStart: alone`. Mandates that their home never asks about are named to it, and it recalls those that are void.
+
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::marks::Doubt;
+use super::{Lead, LeadNote, LeadOutput, Mandate};
+use crate::rules::Rule;
+
+/// Pause between two rounds of reminders.
+pub(super) const REMIND_PAUSE: Micros = Micros::from_secs(3);
+/// A home repeats its offers three times within this.
+const UNASKED_MAX: Micros = Micros::from_secs(30);
+/// Most mandates looked at in one round: their home may be away for months.
+const ROUND_MAX: usize = 256;
+
+impl Lead {
+    /// Doubts every mandate that is to ask its home after a cold start.
+    pub(super) fn doubt_all(&mut self, out: &mut Vec<LeadOutput>) {
+        let all: Vec<ReplicaId> = self.mandates.iter().map(|(replica, _)| replica.clone()).collect();
+        all.iter().for_each(|replica| self.doubt(replica, out));
+    }
+
+    pub(super) fn doubt(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        let asks = |m: &Mandate| !m.unconfirmed && m.spec.asks_after_cold_start();
+        if self.mandates.get(replica).is_some_and(asks) && Rule::ColdStartAsks.holds() {
+            self.record(Doubt::Unconfirmed.raised(replica), out);
+        }
+    }
+
+    /// The mandate is still this cluster's.
+    pub(super) fn confirm(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        if !self.mandates.get(replica).is_some_and(|m| m.unconfirmed) {
+            return;
+        }
+        self.record(Doubt::Unconfirmed.settled(replica), out);
+        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.suspended) {
+            (m.suspended, m.next_try) = (false, now);
+            out.push(LeadOutput::Note(LeadNote::HomeHeard(replica.clone())));
+        }
+    }
+
+    /// Names mandates to homes that have not asked about them in this term, or not for long.
+    pub(super) fn remind_homes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        let (due, done) = self.reminders;
+        if now < due {
+            return;
+        }
+        for (replica, m) in self.mandates.iter().skip(done).take(ROUND_MAX) {
+            if !m.recalled && (m.wanted_at < self.office_since || now.since(m.wanted_at) > UNASKED_MAX) {
+                self.send(m.home.owner, self.holds(replica, m), out);
+            }
+        }
+        let done = done + ROUND_MAX;
+        self.reminders = (now + REMIND_PAUSE, if done < self.mandates.len() { done } else { 0 });
+    }
+
+    pub(super) fn holds(&self, replica: &ReplicaId, m: &Mandate) -> ControlMessage {
+        ControlMessage::Holds { term: self.term, epoch: m.home, mandate: m.mandate, replica: replica.clone() }
+    }
+}

@@ -1,0 +1,89 @@
+//! Marks among a lead's records, in a form that voters of the version before store and hand on.
+//!
+//! A voter stops at a record that it cannot read, so a new variant would stall a cluster in the middle of its upgrade. Marks
+//! are records about nodes that do not exist instead: ids of members are random UUIDs, and these have no valid version.
+
+use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
+use codeco_protocol::token::{Term, Token};
+use codeco_protocol::units::Micros;
+
+use super::{Lead, LeadRecord, Mandate};
+
+const LEASES: NodeId = MemberId(u128::MAX);
+
+/// A reason why a mandate's next copy waits. Written as a debt: a copy may run where this lead does not see it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Doubt {
+    /// The home may have given the replica to another cluster.
+    Unconfirmed,
+    /// A copy may run without a lease, as its policy was then.
+    Unleased,
+}
+
+impl Doubt {
+    const ALL: [Self; 2] = [Self::Unconfirmed, Self::Unleased];
+
+    fn node(self) -> NodeId {
+        match self {
+            Self::Unconfirmed => MemberId(u128::MAX - 1),
+            Self::Unleased => MemberId(u128::MAX - 2),
+        }
+    }
+
+    pub(super) fn raised(self, replica: &ReplicaId) -> LeadRecord {
+        LeadRecord::Owed { node: self.node(), replica: replica.clone(), token: Token::default() }
+    }
+
+    pub(super) fn settled(self, replica: &ReplicaId) -> LeadRecord {
+        LeadRecord::Settled { node: self.node(), replica: replica.clone() }
+    }
+}
+
+/// The longest lease that a node may hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct LongestLease {
+    /// Grows with each change: older voters keep the record with the highest number.
+    pub(super) version: u64,
+    pub(super) duration: Micros,
+}
+
+impl LongestLease {
+    pub(super) fn record(self) -> LeadRecord {
+        LeadRecord::WaitedOut {
+            node: LEASES,
+            term: Term { number: self.version, owner: MemberId(self.duration.0.into()) },
+        }
+    }
+}
+
+impl Mandate {
+    /// The marks that stand for its doubts.
+    pub(super) fn marks(&self, replica: &ReplicaId) -> impl Iterator<Item = LeadRecord> {
+        let raised =
+            Doubt::ALL.into_iter().zip([self.unconfirmed, self.unleased]).filter(|(_, raised)| *raised);
+        raised.map(|(doubt, _)| doubt.raised(replica))
+    }
+}
+
+impl Lead {
+    /// Takes a record if it is a mark.
+    pub(super) fn replay_mark(&mut self, record: &LeadRecord) -> bool {
+        let (node, replica, raised) = match record {
+            LeadRecord::Owed { node, replica, .. } => (node, replica, true),
+            LeadRecord::Settled { node, replica } => (node, replica, false),
+            LeadRecord::WaitedOut { node: LEASES, term } => {
+                let duration = Micros(u64::try_from(term.owner.0).unwrap_or_default());
+                self.longest_lease = LongestLease { version: term.number, duration };
+                return true;
+            }
+            _ => return false,
+        };
+        let Some(doubt) = Doubt::ALL.into_iter().find(|doubt| doubt.node() == *node) else { return false };
+        match (self.mandates.get_mut(replica), doubt) {
+            (Some(m), Doubt::Unconfirmed) => m.unconfirmed = raised,
+            (Some(m), Doubt::Unleased) => m.unleased = raised,
+            (None, _) => {}
+        }
+        true
+    }
+}

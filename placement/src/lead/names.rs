@@ -1,0 +1,89 @@
+//! Names are identities: two applications of one name are one to their users, whatever their uids and homes.
+
+use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
+use codeco_protocol::messages::{AppContext, BidLine, Demand, HELD_HERE, NAME_TAKEN};
+use codeco_protocol::token::Epoch;
+use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::PartitionPolicy;
+
+use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
+use crate::rules::Rule;
+
+impl Lead {
+    /// Mandates for the same replica under other uids that exclude it. `once`: it may run once only itself.
+    fn rivals(
+        &self,
+        replica: &ReplicaId,
+        context: &AppContext,
+        once: bool,
+    ) -> impl Iterator<Item = &Mandate> {
+        let excludes = move |m: &&Mandate| once || m.spec.partition == PartitionPolicy::Fence;
+        self.mandates.namesakes(replica, context).filter(excludes).filter(|_| Rule::NameHasOneCopy.holds())
+    }
+
+    /// The answer to a home that asks for a replica whose name is another application's here.
+    pub(super) fn name_taken(&self, replica: &ReplicaId, context: &AppContext, once: bool) -> Option<String> {
+        let rival = self.rivals(replica, context, once).next()?;
+        let (cluster, uid, home) = (&self.config.cluster, rival.context.uid, rival.home.owner);
+        Some(format!("{NAME_TAKEN}: cluster {cluster} has it for app {uid} of home {home}"))
+    }
+
+    /// Refuses in a bid the replicas whose names are taken, and marks those that are here: a home that has come from a backup
+    /// may not know that.
+    pub(super) fn compare_with_mandates(
+        &mut self,
+        now: BootTime,
+        home: MemberId,
+        context: &AppContext,
+        demands: &[Demand],
+        lines: &mut Vec<BidLine>,
+        out: &mut Vec<LeadOutput>,
+    ) {
+        let mut held = Vec::new();
+        for (Demand { replica, once, .. }, line) in demands.iter().zip(lines.iter_mut()) {
+            let refusal = |why| BidLine {
+                replica: replica.clone(),
+                answer: Err(why),
+                obstacles: Vec::new(),
+                power: None,
+                cost: None,
+            };
+            if let Some(why) = self.name_taken(replica, context, *once) {
+                *line = refusal(why);
+                self.unmet.forget(now, replica);
+            }
+            if let Some(m) = self.mandates.get(replica).filter(|m| m.home.owner == home) {
+                held.push(refusal(HELD_HERE.to_owned()));
+                self.send(home, self.holds(replica, m), out);
+            }
+        }
+        lines.extend(held);
+    }
+
+    /// A rival has a node. Both have mandates where one was found on a node, or has become `fence` since.
+    pub(super) fn rival_is_placed(&self, replica: &ReplicaId, m: &Mandate) -> bool {
+        let once = m.spec.partition == PartitionPolicy::Fence;
+        self.rivals(replica, &m.context, once).any(|rival| rival.present().is_some())
+    }
+
+    /// A hub speaks for an application from now on, by an operator's word. It is told all mandates: its copy may lag.
+    pub(super) fn handle_take_over(
+        &mut self,
+        from: MemberId,
+        app: AppUid,
+        home: Epoch,
+        out: &mut Vec<LeadOutput>,
+    ) {
+        if home.owner != from {
+            return;
+        }
+        let former = self.mandates.of_app(app).filter(|(_, m)| m.home < home);
+        for replica in former.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
+            self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
+            out.push(LeadOutput::Note(LeadNote::Rehomed(replica, home)));
+        }
+        for (replica, m) in self.mandates.of_app(app).filter(|(_, m)| m.home == home) {
+            self.send(from, self.holds(replica, m), out);
+        }
+    }
+}

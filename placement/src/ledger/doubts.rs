@@ -1,0 +1,84 @@
+//! Journals that may not be this machine's alone: a copied disk, and the folder of a node that has joined anew.
+//!
+//! An agent that does not find its promised copies cannot tell a reboot from a copy of its disk whose original still runs
+//! them. So those that may run once only never start again under their tokens, and their end is claimed only when the lease
+//! of the earlier life is over. The lead then places them anew.
+
+use std::collections::BTreeSet;
+
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::workload::{PartitionPolicy, Workload};
+
+use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord};
+use crate::lease::LeaseConfig;
+use crate::rules::Rule;
+
+impl Ledger {
+    /// Notes the copies that have vanished. Others that run prove nothing: an agent on the copied disk may have started them.
+    pub(super) fn note_vanished(&mut self, running: &[Workload]) {
+        if self.former.is_some() || !Rule::EarlierLifeIsWaitedOut.holds() {
+            return;
+        }
+        let running: BTreeSet<_> = running.iter().map(|run| (&run.replica, run.token)).collect();
+        for (replica, entry) in &mut self.entries {
+            let fenced = entry.spec.as_ref().is_some_and(|spec| spec.partition == PartitionPolicy::Fence);
+            let runs = entry.slot.held.is_some_and(|(token, _)| running.contains(&(replica, token)));
+            entry.vanished = fenced && !runs && entry.run == RunPhase::Waiting && entry.left.is_none();
+        }
+    }
+
+    /// The first grant shows that the lead serves this life, and an earlier one no more.
+    pub(super) fn begin_to_wait_out(&mut self, now: BootTime, granted: Micros, out: &mut Vec<LedgerOutput>) {
+        if self.earlier_life_ends.is_none() && self.entries.values().any(|entry| entry.vanished) {
+            let wait = LeaseConfig { duration: granted, ..self.config.lease }.wait_out();
+            self.earlier_life_ends = Some(now + wait);
+            out.push(LedgerOutput::Note(LedgerNote::WaitsOutEarlierLife(wait)));
+        }
+    }
+
+    /// Closes the vanished copies once no earlier life can run them.
+    pub(super) fn close_vanished(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
+        if self.earlier_life_ends.take_if(|end| *end <= now).is_none() {
+            return;
+        }
+        for (replica, entry) in &mut self.entries {
+            if std::mem::take(&mut entry.vanished) && entry.left.is_none() {
+                stop(replica, entry, out);
+            }
+        }
+    }
+
+    /// Stops all that another member has promised in this journal. The node asks for no lease meanwhile, so the guard ends
+    /// them with that member's lease at the latest.
+    pub(super) fn disown(&mut self, out: &mut Vec<LedgerOutput>) {
+        let Some((former, _)) = self.former else { return };
+        out.push(LedgerOutput::Note(LedgerNote::Disowned(former)));
+        for (replica, entry) in &mut self.entries {
+            entry.left = None;
+            stop(replica, entry, out);
+        }
+        self.reopen_if_empty(out);
+    }
+
+    /// Begins this member's own journal once nothing of the other one's runs.
+    pub(super) fn reopen_if_empty(&mut self, out: &mut Vec<LedgerOutput>) {
+        if let Some((_, incarnation)) = self.former
+            && self.entries.values().all(|entry| entry.slot.held.is_none())
+        {
+            let record = LedgerRecord::Opened { node: self.config.id, incarnation };
+            self.replay(&record, incarnation);
+            out.push(LedgerOutput::Journal(record));
+        }
+    }
+}
+
+fn stop(replica: &ReplicaId, entry: &mut Entry, out: &mut Vec<LedgerOutput>) {
+    let Some((token, phase)) = entry.slot.held else { return };
+    if phase != HeldPhase::Stopping {
+        entry.slot.held = Some((token, HeldPhase::Stopping));
+        out.push(LedgerOutput::Journal(LedgerRecord::Stopping { replica: replica.clone(), token }));
+    }
+    out.push(LedgerOutput::Stop { replica: replica.clone(), token });
+}

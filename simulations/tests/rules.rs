@@ -1,0 +1,54 @@
+//! Each rule of `codeco_placement::rules` is needed: without it one of the first thousand schedules breaks a promise, and with
+//! it the same schedule does not. `--nocapture` tells the stories.
+#![cfg(debug_assertions)]
+
+use codeco_placement::rules::Rule;
+use codeco_simulations::{Chore, Invariant, run};
+
+fn is_needed(rule: Rule, chore: Chore, promise: Invariant) {
+    let seeds = (0..1_000).filter(|seed| Chore::of(*seed) == Some(chore));
+    let mut failures = seeds.filter_map(|seed| rule.left_out(|| run(seed, false)).err());
+    let failure = failures.find(|failure| failure.violation.invariant == promise).expect("a broken promise");
+    println!("without {rule:?}: {failure}");
+    run(failure.seed, false).unwrap_or_else(|failure| panic!("also with the rule: {failure}"));
+}
+
+#[test]
+fn copied_disk_runs_twice_unless_the_earlier_life_is_waited_out() {
+    is_needed(Rule::EarlierLifeIsWaitedOut, Chore::CopiedDisk, Invariant::Single);
+}
+
+#[test]
+fn lost_site_runs_twice_unless_a_cold_start_asks() {
+    is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single);
+}
+
+#[test]
+fn shortened_lease_runs_twice_unless_the_longest_counts() {
+    is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single);
+}
+
+#[test]
+fn changed_policy_runs_twice_unless_that_of_the_copy_counts() {
+    is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single);
+}
+
+#[test]
+fn second_home_runs_twice_unless_leads_compare_names() {
+    is_needed(Rule::NameHasOneCopy, Chore::SecondHome, Invariant::Single);
+}
+
+#[test]
+fn second_home_stays_for_good_unless_it_gives_way() {
+    is_needed(Rule::LaterHomeGivesWay, Chore::SecondHome, Invariant::Converges);
+}
+
+#[test]
+fn restored_home_brings_back_the_deleted_unless_it_asks_its_keepers() {
+    is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted);
+}
+
+#[test]
+fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
+    is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single);
+}

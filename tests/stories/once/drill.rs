@@ -1,0 +1,253 @@
+//! A fleet whose applications judge it themselves: each copy takes a lock on a file of its name, and notes its token.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+use codeco_protocol::api::{ClusterView, EventView, ReplicaView};
+use codeco_tests::{Fleet, Lease, Shape, mentioning, never, program};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::stage::workspace;
+
+pub(super) struct Drill {
+    pub(super) fleet: Fleet,
+    /// Agents started beside those of the fleet.
+    others: Vec<Child>,
+    /// An operator's word is wrong on purpose.
+    pub(super) expects_two: bool,
+}
+
+impl Drill {
+    pub(super) fn start(clusters: u32, nodes: u32) -> Self {
+        let fleet = Fleet::start_with(Shape { clusters, nodes, lease: Lease::Ends }, true).unwrap();
+        Self { fleet, others: Vec::new(), expects_two: false }
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.fleet.state().with_file_name(name)
+    }
+
+    #[track_caller]
+    pub(super) fn say(&self, command: &str) -> String {
+        self.fleet.codeco(&command.split(' ').collect::<Vec<_>>()).unwrap()
+    }
+
+    #[track_caller]
+    pub(super) fn refusal(&self, command: &str) -> String {
+        self.fleet.codeco(&command.split(' ').collect::<Vec<_>>()).unwrap_err().to_string()
+    }
+
+    /// Writes the manifest of one replica; `placement` is the rest of that map.
+    pub(super) fn manifest(&self, name: &str, placement: &str) -> String {
+        let (file, twice) = (self.path(name), self.path("twice"));
+        let (file, twice) = (file.display(), twice.display());
+        let text = format!(
+            "apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {{name: {name}}}
+spec:
+  codecoapp-msspec:
+    - serviceName: main
+      podspec:
+        terminationGracePeriodSeconds: 1
+        containers:
+          - name: main
+            command: [sh, -c]
+            args:
+              - |
+                exec 9>{file}.lock
+                flock -n 9 || echo {name} $CODECO_FENCING_TOKEN >>{twice}
+                echo $CODECO_FENCING_TOKEN >>{file}.tokens
+                sleep 1000; true
+            resources: {{requests: {{cpu: 10m, memory: 4Mi}}}}
+  placement: {{replicas: 1, {placement}}}
+"
+        );
+        self.fleet.write_manifest(name, &text).unwrap()
+    }
+
+    /// Applies an application and waits for its first copy.
+    pub(super) fn run(&self, name: &str, placement: &str) -> ReplicaView {
+        self.say(&format!("apply -f {}", self.manifest(name, placement)));
+        self.ready(name, 1)
+    }
+
+    /// Tokens of all copies that have started, in that order.
+    pub(super) fn tokens(&self, name: &str) -> Vec<String> {
+        let text = fs::read_to_string(self.path(&format!("{name}.tokens"))).unwrap_or_default();
+        text.lines().map(str::to_owned).collect()
+    }
+
+    pub(super) fn copies(&self, name: &str) -> usize {
+        mentioning(&format!("{}.lock", self.path(name).display())).len()
+    }
+
+    #[track_caller]
+    pub(super) fn until<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+        let found = self.fleet.until(what, |fleet| {
+            let found = look();
+            never(
+                "two copies of one name",
+                fs::read_to_string(self.path("twice")).ok().filter(|_| !self.expects_two),
+            );
+            found.ok_or_else(|| format!("{:#?}", fleet.replicas()))
+        });
+        found.unwrap()
+    }
+
+    /// Waits until so many copies have started, each under a greater token, and the last one is shown as ready.
+    #[track_caller]
+    pub(super) fn ready(&self, name: &str, starts: usize) -> ReplicaView {
+        let (row, mut tokens) = self.until(&format!("copy {starts} of {name} is ready"), || {
+            let mut tokens = self.tokens(name);
+            // A copy whose lease had lapsed for a moment goes on under its token.
+            tokens.dedup();
+            let is_last = |row: &ReplicaView| row.ready && row.token.as_ref() == tokens.last();
+            let row = self.fleet.replicas().ok()?.into_iter().find(is_last)?;
+            (tokens.len() >= starts).then_some((row, tokens))
+        });
+        let numbers =
+            |token: String| token.split('.').map(|part| part.parse().unwrap()).collect::<Vec<u64>>();
+        let tokens: Vec<_> = tokens.drain(..).map(numbers).collect();
+        never("a later copy under a lower token", (!tokens.is_sorted()).then_some(tokens));
+        row
+    }
+
+    pub(super) fn delete(&self, name: &str) {
+        self.say(&format!("delete app {name}"));
+        self.gone(name);
+    }
+
+    pub(super) fn gone(&self, name: &str) {
+        self.until(&format!("{name} is gone"), || {
+            let listed = self.fleet.apps().ok()?.iter().any(|app| app.name.as_str() == name);
+            (!listed && self.copies(name) == 0).then_some(())
+        });
+    }
+
+    #[track_caller]
+    pub(super) fn event(&self, reason: &str) -> EventView {
+        self.until(reason, || {
+            self.fleet.get::<EventView>("events").ok()?.into_iter().find(|e| e.reason == reason)
+        })
+    }
+
+    pub(super) fn agent_of(&self, row: &ReplicaView) -> usize {
+        self.agent(&format!("{}/{}", row.cluster.as_ref().unwrap(), row.node.as_ref().unwrap()))
+    }
+
+    fn agent(&self, name: &str) -> usize {
+        self.fleet.local.agents().iter().position(|agent| agent.full_name() == name).unwrap()
+    }
+
+    pub(super) fn name(&self, agent: usize) -> String {
+        self.fleet.local.agents()[agent].full_name()
+    }
+
+    pub(super) fn folder(&self, agent: usize) -> PathBuf {
+        self.fleet.local.agents()[agent].state.clone()
+    }
+
+    /// Runs `db` in the first cluster on a node that does not lead. Returns the lead and that node.
+    pub(super) fn run_off_the_lead(&self, placement: &str) -> (usize, usize) {
+        let lead = self.until("a lead", || self.fleet.get::<ClusterView>("clusters").ok()?.remove(0).lead);
+        self.say(&format!("cordon edge-1/{lead}"));
+        let row = self.run("db", placement);
+        self.say(&format!("uncordon edge-1/{lead}"));
+        (self.agent(&format!("edge-1/{lead}")), self.agent_of(&row))
+    }
+
+    pub(super) fn signal_guard(&self, agent: usize, signal: Signal) {
+        let guards = mentioning(&format!("{}/guard ", self.folder(agent).display()));
+        assert_eq!(guards.len(), 1, "{guards:?}");
+        kill_process(Pid::from_raw(guards[0].0.cast_signed()).unwrap(), signal).unwrap();
+    }
+
+    pub(super) fn signal_agents(&self, signal: Signal) {
+        for agent in self.fleet.local.agents() {
+            kill_process(Pid::from_raw(agent.pid().unwrap().cast_signed()).unwrap(), signal).unwrap();
+        }
+    }
+
+    /// Cuts the first agent off, and waits until that is so: a fault begins after its answer.
+    pub(super) fn cut_off(&self, seconds: u64) {
+        self.say(&format!("fault partition {} --for {seconds}s", self.name(0)));
+        self.until("the cut", || {
+            (self.fleet.get::<ClusterView>("clusters").ok()?[0].nodes_ready == 0).then_some(())
+        });
+    }
+
+    pub(super) fn switch_off(&mut self, agent: usize) {
+        self.fleet.local.kill(Some(agent));
+        self.signal_guard(agent, Signal::KILL);
+    }
+
+    pub(super) fn start_hub(&mut self) {
+        self.fleet.local.start_hub().unwrap();
+        self.fleet.local.wait_hub().unwrap();
+        self.fleet.write_context().unwrap();
+    }
+
+    /// The command line of a running agent.
+    pub(super) fn command_of(&self, agent: usize) -> Vec<String> {
+        let pid = self.fleet.local.agents()[agent].pid().unwrap();
+        fs::read_to_string(format!("/proc/{pid}/cmdline"))
+            .unwrap()
+            .split_terminator('\0')
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Starts an agent by such a line, with some options changed or added.
+    pub(super) fn start_like(&mut self, mut words: Vec<String>, options: &[(&str, &str)]) {
+        for (option, value) in options {
+            match words.iter().position(|word| word == option) {
+                Some(at) => words[at + 1] = (*value).to_owned(),
+                None => words.extend([(*option).to_owned(), (*value).to_owned()]),
+            }
+        }
+        let log =
+            fs::File::create(self.fleet.local.log_path(&format!("other-{}", self.others.len()))).unwrap();
+        let mut command = Command::new(&words[0]);
+        self.others
+            .push(command.args(&words[1..]).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+    }
+
+    /// Runs a block of commands under a heading of docs/restore.md; `None` if one of them fails.
+    pub(super) fn follow(&self, heading: &str, block: usize) -> Option<()> {
+        let page = fs::read_to_string(workspace("docs/restore.md")).unwrap();
+        let section =
+            page.split("\n## ").find(|section| section.starts_with(&format!("{heading}\n"))).unwrap();
+        let commands = section.split("```sh\n").nth(block + 1).unwrap().split("```").next().unwrap();
+        let status = Command::new("sh")
+            .args(["-ec", &format!("codeco() {{ \"$PROGRAM\" \"$@\"; }}\n{commands}")])
+            .current_dir(self.path(""))
+            .env("PROGRAM", program())
+            .env("CODECO_CONFIG", self.path("contexts.yaml"))
+            .env_remove("CODECO_CONTEXT")
+            .env("HUB_STATE", self.fleet.local.hub_state())
+            .status();
+        status.unwrap().success().then_some(())
+    }
+}
+
+impl Drop for Drill {
+    fn drop(&mut self) {
+        for agent in &mut self.others {
+            let _ = agent.kill().and_then(|()| agent.wait());
+        }
+    }
+}
+
+/// Copies the folder of an agent as another machine would find it: without a guard.
+pub(super) fn copy_disk(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().flatten() {
+        // Folders are left out, and a draft may be gone by now.
+        let _ = fs::copy(entry.path(), to.join(entry.file_name()));
+    }
+}
+
+pub(super) const FENCE: &str = "partitionPolicy: fence";
+pub(super) const FENCE_AT_EDGE_1: &str = "partitionPolicy: fence, clusterSelector: {site: edge-1}";

@@ -1,0 +1,106 @@
+//! One name is one application, whichever members it was given to.
+
+use std::fs;
+
+use codeco_console::local::get;
+use codeco_tests::{Story, story};
+use rustix::process::Signal;
+
+use super::drill::{Drill, FENCE};
+
+pub(crate) const STORIES: &[Story] = &[
+    story!(file_applied_at_two_members_at_once_is_one_application, 3),
+    story!(apply_whose_hub_dies_before_it_answers_goes_to_no_other_member, 3),
+    story!(hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over, 3),
+    story!(name_taken_on_both_sides_of_a_cut_is_seen_to_run_twice_and_the_later_one_goes, 3),
+];
+
+fn one_is_listed(drill: &Drill) {
+    drill.until("one application", || drill.fleet.apps().ok().filter(|apps| apps.len() == 1));
+}
+
+fn file_applied_at_two_members_at_once_is_one_application() {
+    let drill = Drill::start(1, 2);
+    drill.until("the agent answers", || drill.fleet.codeco_at(0, &["get", "apps"]).ok());
+    for name in ["a", "b", "c"] {
+        let apply = ["apply", "-f", &drill.manifest(name, FENCE)];
+        let mut at_hub = drill.fleet.begin(&apply).unwrap();
+        let at_agent = drill.fleet.codeco_at(0, &apply);
+        assert!(at_hub.wait().unwrap().success() || at_agent.is_ok(), "{at_agent:?}");
+        one_is_listed(&drill);
+        drill.ready(name, 1);
+        drill.delete(name);
+    }
+}
+
+fn apply_whose_hub_dies_before_it_answers_goes_to_no_other_member() {
+    let mut drill = Drill::start(1, 2);
+    // The hub answers when a keeper has the application too.
+    drill.signal_agents(Signal::STOP);
+    let journal = drill.fleet.local.hub_state().join("home.journal");
+    let apply = drill.fleet.begin(&["apply", "-f", &drill.manifest("db", FENCE)]).unwrap();
+    crate::stage::until("the hub has written it down", || {
+        let written = String::from_utf8_lossy(&fs::read(&journal).unwrap()).contains("db.lock");
+        written.then_some(()).ok_or_else(String::new)
+    });
+    drill.fleet.local.kill(None);
+    drill.signal_agents(Signal::CONT);
+    let said = String::from_utf8(apply.wait_with_output().unwrap().stderr).unwrap();
+    assert!(said.contains("no other member was asked"), "{said}");
+    drill.start_hub();
+    drill.ready("db", 1);
+    one_is_listed(&drill);
+}
+
+fn hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over() {
+    let mut drill = Drill::start(1, 2);
+    let before = drill.run("db", FENCE);
+    drill.fleet.local.kill(None);
+    let (state, lost) = (drill.fleet.local.hub_state(), drill.path("lost"));
+    fs::rename(&state, &lost).unwrap();
+    fs::create_dir(&state).unwrap();
+    fs::rename(lost.join("ca"), state.join("ca")).unwrap();
+    drill.start_hub();
+    drill.ready("db", 1);
+    let apply = format!("apply -f {}", drill.manifest("db", FENCE));
+    assert!(drill.refusal(&apply).contains("codeco take-over app db"));
+    assert!(drill.refusal("take-over app other").contains("keeps a copy of app default/other"));
+
+    drill.until("the old hub is missed", || drill.follow("A home that will not return", 0));
+    assert!(drill.say(&apply).contains("unchanged"));
+    drill.event("Rehomed");
+    assert_eq!(drill.ready("db", 1).token, before.token);
+    drill.delete("db");
+    drill.say(&apply);
+    drill.ready("db", 2);
+}
+
+fn name_taken_on_both_sides_of_a_cut_is_seen_to_run_twice_and_the_later_one_goes() {
+    let mut drill = Drill::start(2, 1);
+    drill.expects_two = true;
+    drill.until("the agent answers", || drill.fleet.codeco_at(1, &["get", "apps"]).ok());
+    drill.fleet.local.kill(Some(1));
+    let first = drill.run("db", FENCE).token.unwrap();
+    // Its guard keeps the first copy for a lease only, so its agent stays, and is cut off.
+    drill.cut_off(drill.fleet.lease().as_secs() * 4);
+    drill.fleet.local.kill(None);
+    drill.fleet.local.start_agent(1).unwrap();
+    drill.fleet.local.wait_agent(1).unwrap();
+    drill.fleet.codeco_at(1, &["apply", "-f", &drill.manifest("db", FENCE)]).unwrap();
+    let second =
+        drill.until("a second copy", || drill.tokens("db").into_iter().find(|token| *token != first));
+
+    let condition = drill.until("the condition", || {
+        let apps = drill.fleet.codeco_at(1, &["get", "apps", "-o", "json"]).ok()?;
+        apps.contains("RunsTwice").then_some(apps)
+    });
+    let metrics = get(drill.fleet.local.agents()[1].http(), "/metrics").unwrap().1;
+    let both = format!("on edge-1/node-1 under token {first} and on edge-2/node-1 under token {second}");
+    for said in [condition, metrics, drill.event("RunsTwice").message] {
+        assert!(said.contains(&both), "{said}");
+    }
+    drill.start_hub();
+    drill.event("NameTaken");
+    one_is_listed(&drill);
+    assert_eq!((drill.copies("db"), drill.fleet.running().unwrap()[0].token.clone()), (1, Some(first)));
+}
