@@ -11,7 +11,7 @@ use codeco_protocol::units::{BootTime, Micros};
 /// Requests remembered while unanswered.
 const OUTSTANDING_MAX: usize = 16;
 
-/// How a member counts leases. Members may differ: a node takes the shorter of its own and its lead's.
+/// A member's rules for leases. Members may differ: a node takes the shorter of its own and its lead's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LeaseConfig {
     /// How long a lease lasts (L).

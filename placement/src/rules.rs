@@ -6,6 +6,8 @@
 pub enum Rule {
     /// `ledger/doubts.rs`: copies that have vanished may run on the original of a copied disk.
     EarlierLifeIsWaitedOut,
+    /// `lead/twins.rs`: a node that does not know a copy may be an older clone of the one that runs it.
+    UnseenEndIsWaitedOut,
     /// `lead/cold.rs`: a site that was off asks the home first.
     ColdStartAsks,
     /// `lead/in_force.rs`: a lead waits for the longest lease that may be out.

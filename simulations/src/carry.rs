@@ -141,10 +141,13 @@ impl World {
         elector.handle(now, input, &mut out);
         let lead = elector.lead();
         check_links(lead)?;
-        let (links, uplinks) = (lead.link_reservations(), lead.traits().uplink_reserved.0);
-        self.counts.links_reserved += u64::from(!links.is_empty());
-        self.counts.uplinks_reserved += u64::from(uplinks > 0);
-        self.counts.links_full += u64::from(links.values().any(|used| used.0 > 60) || uplinks > 20);
+        // A sample of the steps shows that links are used: adding them up costs more than most steps.
+        if replayed.is_some() {
+            let (links, uplinks) = (lead.link_reservations(), lead.traits().uplink_reserved.0);
+            self.counts.links_reserved += u64::from(!links.is_empty());
+            self.counts.uplinks_reserved += u64::from(uplinks > 0);
+            self.counts.links_full += u64::from(links.values().any(|used| used.0 > 60) || uplinks > 20);
+        }
         // What comes just before a takeover is complete is left unanswered; its repeat is the first that counts.
         if let Some(lead) = elector.in_office() {
             self.oracle.decided(lead);
@@ -211,9 +214,8 @@ impl World {
                             self.oracle.lead_gave_up(replica, *mandate);
                             self.clusters[cluster].told.remove(&(replica.clone(), *mandate));
                         }
-                        // What comes late is told to those after it, if nothing else is by then.
-                        if let LeadRecord::Left { replica, reference, next: None, .. } = record {
-                            self.oracle.noted(replica, reference.as_str());
+                        if let LeadRecord::Left { replica, reference, next, .. } = record {
+                            self.oracle.noted(replica, reference.as_str(), *next);
                         }
                         if !matches!(record, LeadRecord::Mandated { .. }) {
                             self.log.line(self.now, format_args!("lead {own:?} journals {record:?}"));

@@ -18,7 +18,8 @@ pub(crate) const LONG_LEASE: Micros = Micros::from_secs(9);
 /// See the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Chore {
-    /// The disk of a node is started on another machine, while the original runs on until its lease ends.
+    /// The disk of a node is started on another machine, while the original runs on until its lease ends. One copy in four lacks
+    /// the ledger's journal.
     CopiedDisk,
     /// The lease is made shorter or longer, node by node.
     ChangedLease,
@@ -130,7 +131,12 @@ impl World {
         let end = self.clocks[node].when(runtime.lease_until());
         let running = runtime.processes().filter(|process| process.runs() && process.is_fenced());
         self.chores.originals.extend(running.map(|process| (process.workload.clone(), end)));
-        self.reboot(node)
+        self.reboot(node)?;
+        if self.rng.u8(..4) == 0 {
+            self.nodes[node].disk.clear();
+            self.nodes[node].told.clear();
+        }
+        Ok(())
     }
 
     fn nodes_of(&self, cluster: usize) -> Vec<usize> {

@@ -70,6 +70,9 @@ impl Oracle {
                 // A replica that its owner has scaled away is a new one if it is wanted again.
                 let taken_away = std::mem::take(&mut self.taken_away);
                 self.taken_away = taken_away.into_iter().filter(|replica| self.wants(replica)).collect();
+                let scaled_away: Vec<_> =
+                    self.recalled.iter().filter(|(replica, _)| !self.wants(replica)).cloned().collect();
+                self.unwanted.extend(scaled_away);
             }
             HomeRecord::Deleting { app } => {
                 self.deleting.insert(*app);
@@ -144,9 +147,15 @@ impl Oracle {
         self.taken_away.remove(replica);
     }
 
-    /// A lead has written down what the last copy has left: its token.
-    pub(crate) fn noted(&mut self, replica: &ReplicaId, left: &str) {
-        self.noted.insert((replica.clone(), left.to_owned()));
+    /// A lead has written down what a copy has left: its token. A late reference is not promised to the next copy, even if
+    /// an earlier lead had it in time and fell before a majority stored it.
+    pub(crate) fn noted(&mut self, replica: &ReplicaId, left: &str, next: Option<Token>) {
+        let reference = (replica.clone(), left.to_owned());
+        if next.is_none() {
+            self.noted.insert(reference);
+        } else if next.is_some_and(|next| next.to_string() == left) {
+            self.noted.remove(&reference);
+        }
     }
 
     /// A lead says that it has what `token` has left, or that nobody wants it.

@@ -19,6 +19,11 @@ fn copied_disk_runs_twice_unless_the_earlier_life_is_waited_out() {
 }
 
 #[test]
+fn clone_without_a_journal_runs_twice_unless_an_unseen_end_is_waited_out() {
+    is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single);
+}
+
+#[test]
 fn lost_site_runs_twice_unless_a_cold_start_asks() {
     is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single);
 }

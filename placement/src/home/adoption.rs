@@ -27,7 +27,7 @@ const DROPPED_MAX: usize = 10_000;
 /// How long a deletion waits for members to hear of it before people are told.
 const TOLD_AFTER: Micros = Micros::from_secs(10);
 
-/// What is known of the other members.
+/// The other members, as this one knows them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Others {
     /// Members that are alive.

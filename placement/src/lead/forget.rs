@@ -53,6 +53,7 @@ impl Lead {
                 return Err(ForgetError::NotWaitedOut);
             }
             self.takeover.waited_out(node);
+            self.forget_twins(node);
             self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
         }
         self.record(LeadRecord::Forgotten { node }, out);

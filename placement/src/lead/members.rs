@@ -1,16 +1,14 @@
 //! Nodes of the cluster: enrolment, leases, reports, loss and return.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
-use codeco_protocol::messages::{
-    ControlMessage, Held, HeldBrief, HeldPhase, NodeFacts, Replace, RunPhase, Told,
-};
+use codeco_protocol::messages::{ControlMessage, Held, HeldBrief, HeldPhase, NodeFacts, Told};
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::contact::Standing;
-use super::{HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX, Mandate, NODES_MAX};
-use crate::attempt::{Placement, Stage};
+use super::{HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, NODES_MAX};
+use crate::attempt::Stage;
 use crate::lease::LeadLease;
 
 /// What a node asks with.
@@ -171,7 +169,6 @@ impl Lead {
             self.mandates.wake_those(is_there);
         }
         member.facts = facts.or(member.facts.take());
-        let is_new_life = member.told.life != told.life;
         member.told = told;
         member.heard = Some(now);
         member.refused_with = None;
@@ -179,16 +176,7 @@ impl Lead {
             let held = held.into_iter().map(|h| (h.replica.clone(), h)).collect();
             let before = std::mem::replace(&mut member.held, held);
             let listed = |of: &HeldBrief| member.held.get(&of.replica).is_some_and(|h| h.token == of.token);
-            for gone in before.values().filter(|of| !listed(of)) {
-                // Changing it also wakes it.
-                let Some(m) = self.mandates.get_mut(&gone.replica) else { continue };
-                let was_held = gone.phase != HeldPhase::Reserved
-                    && m.stage.placement().is_some_and(|p| p.token == gone.token);
-                if is_new_life && was_held && m.spec.partition == PartitionPolicy::Fence {
-                    m.twin_until =
-                        member.lease.waited_out_at(&self.config.lease).max(self.inherited_leases_end);
-                }
-            }
+            before.values().filter(|of| !listed(of)).for_each(|of| self.mandates.wake(&of.replica));
         }
         for (replica, brief) in &member.held {
             self.mandates.tell(replica, |mandate| {
@@ -215,11 +203,12 @@ impl Lead {
             .iter()
             .filter_map(|(replica, m)| {
                 let p = m.stage.placement()?;
-                (p.node == node && p.token.term < self.term && !listed(p.token) && now >= m.twin_until)
+                (p.node == node && p.token.term < self.term && !listed(p.token))
                     .then(|| (replica.clone(), p.token))
             })
             .collect();
         for (replica, token) in gone {
+            self.wait_out_twin(&replica);
             self.attempt_ended(now, &replica, token, "node lost its copy", out);
         }
         let settled: Vec<ReplicaId> = self
@@ -233,155 +222,6 @@ impl Lead {
         for replica in settled {
             self.record(LeadRecord::Settled { node, replica }, out);
         }
-    }
-
-    /// Takes over a copy that this lead's own records do not know: good work is kept.
-    fn adopt_unknown(
-        &mut self,
-        now: BootTime,
-        node: NodeId,
-        incarnation: codeco_protocol::ids::Incarnation,
-        copy: Held,
-        out: &mut Vec<LeadOutput>,
-    ) {
-        let HeldBrief { replica, token, phase, run } = copy.brief;
-        // What is stopping needs no lead, but if it is the only copy, no other may be placed before its end.
-        if phase == HeldPhase::Reserved
-            || (phase == HeldPhase::Stopping && self.was_waited_out(node, token))
-            || self.went_back(&replica, token)
-            || !self.may_take_back(node, &replica, token)
-        {
-            return;
-        }
-        if !self.mandates.contains_key(&replica) {
-            if self.mandates.len() >= MANDATES_MAX {
-                return;
-            }
-            let context = codeco_protocol::messages::AppContext {
-                uid: replica.app,
-                namespace: copy.spec.namespace.clone(),
-                name: copy.spec.app.clone(),
-                profile: codeco_protocol::messages::Profile::default(),
-                channels: Vec::new(),
-                demands: Default::default(),
-            };
-            let mut spec = copy.spec.clone();
-            // The copy itself is what runs after the checkpoint it was told of.
-            spec.outlive_checkpoint();
-            self.record(
-                LeadRecord::Mandated {
-                    replica: replica.clone(),
-                    epoch: token.epoch,
-                    mandate: token.mandate,
-                    spec,
-                    node_selector: Vec::new(),
-                    context,
-                    rules: Default::default(),
-                },
-                out,
-            );
-            // A promise that only a node's disk knows of may be a snapshot's.
-            self.doubt(&replica, out);
-        }
-        if phase == HeldPhase::Committed {
-            self.make_way_for_later(&replica, token, out);
-        }
-        let Some(mandate) = self.mandates.get_mut(&replica) else { return };
-        let same = (mandate.epoch, mandate.mandate) == (token.epoch, token.mandate);
-        let known = mandate.stage.placement().is_some_and(|p| p.token == token);
-        if same && mandate.stage.adopt(Placement { token, node, incarnation }) && !known {
-            mandate.placed_generation = copy.spec.generation;
-            mandate.placed_fenced = copy.spec.partition == PartitionPolicy::Fence;
-            mandate.placed_resources = copy.spec.resources.clone();
-            self.reserve_for_adopted(&replica, out);
-            let Some(mandate) = self.mandates.get_mut(&replica) else { return };
-            mandate.run = run;
-            // What another copy may do, or was to, says nothing of this one.
-            (mandate.replace, mandate.gives_way) = (Replace::Keep, None);
-            mandate.idle_since = None;
-            mandate.adrift = false;
-            mandate.last = Some(Placement { token, node, incarnation });
-            if run == RunPhase::Waiting && mandate.unconfirmed {
-                mandate.returns_to = Some(node);
-            }
-            if phase == HeldPhase::Stopping {
-                // It may run until the node has proven its end; until then it goes nowhere else.
-                mandate.stage.close();
-                mandate.next_send = now;
-            }
-            if run != RunPhase::Waiting && copy.spec.partition == PartitionPolicy::Fence {
-                self.confirm(now, &replica, out);
-            }
-            if self.is_owed(node, &replica, token) {
-                self.record(LeadRecord::Settled { node, replica: replica.clone() }, out);
-            }
-            let name = self.name_of(node);
-            out.push(LeadOutput::Note(LeadNote::Adopted(replica.clone(), name, token)));
-            self.tell_home(now, &replica, out);
-        }
-        self.close_if_unwanted(now, &replica, out);
-    }
-
-    /// The copy that counts, if `token` was placed later: that one was taken back while the node of the later one was silent.
-    /// Of two copies that run without a lease the one placed last stays.
-    fn earlier_than(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
-        let m = self.mandates.get(replica).filter(|m| m.spec.partition == PartitionPolicy::Autonomous)?;
-        let same = (m.epoch, m.mandate) == (token.epoch, token.mandate);
-        match m.stage {
-            Stage::Held(p) if same && !m.recalled && p.token < token => Some(p),
-            _ => None,
-        }
-    }
-
-    /// An earlier copy becomes a debt: it serves until the later one is known to.
-    fn make_way_for_later(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LeadOutput>) {
-        let Some(earlier) = self.earlier_than(replica, token) else { return };
-        let (node, left) = (earlier.node, replica.clone());
-        self.record(LeadRecord::Owed { node, replica: left, token: earlier.token }, out);
-        if let Some(mandate) = self.mandates.get_mut(replica) {
-            mandate.stage = Stage::Idle;
-        }
-    }
-
-    pub(super) fn is_owed(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
-        self.owed.get(&node).and_then(|list| list.get(replica)) == Some(&token)
-    }
-
-    /// Whether a node holds a promise that this lead wants, has nowhere else, and does not count as held.
-    fn holds_what_may_be_adopted(&self, node: NodeId) -> bool {
-        self.members.get(&node).into_iter().flat_map(|member| member.held.values()).any(|brief| {
-            brief.phase == HeldPhase::Committed
-                && self.mandates.get(&brief.replica).is_some_and(|m| {
-                    let same = (m.epoch, m.mandate) == (brief.token.epoch, brief.token.mandate);
-                    let later = self.earlier_than(&brief.replica, brief.token).is_some();
-                    same && !m.recalled && (later || matches!(m.stage, Stage::Idle | Stage::Reserving(_)))
-                })
-                && self.may_take_back(node, &brief.replica, brief.token)
-        })
-    }
-
-    /// Whether a copy that this lead does not count as held may be.
-    ///
-    /// One that was left behind may have been replaced: not before all have reported is it known by what. After that,
-    /// whoever comes has been waited out: what needs a lease is dead there, and its token may be older than one that
-    /// ran since, so it is placed anew.
-    fn may_take_back(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
-        match self.mandates.get(replica) {
-            None => true,
-            Some(_) if self.is_outgoing(replica, token) => false,
-            Some(m) if self.ready => m.spec.partition == PartitionPolicy::Autonomous,
-            // Whatever else has replaced it is later still, and takes its place in turn.
-            Some(_) if self.earlier_than(replica, token).is_some() => true,
-            Some(m) => {
-                let dead = m.spec.partition == PartitionPolicy::Fence && self.was_waited_out(node, token);
-                !dead && !self.is_owed(node, replica, token)
-            }
-        }
-    }
-
-    /// Whether `node` was waited out in a later term than that of `token`, so that another copy may have been placed.
-    fn was_waited_out(&self, node: NodeId, token: Token) -> bool {
-        self.waited_out.get(&node).is_some_and(|term| token.term < *term)
     }
 
     /// Whether a copy that another is to replace, or has replaced, is to go now. One that needs a lease goes at once;
@@ -457,7 +297,6 @@ impl Lead {
         self.mandates.each_awake(|replica, mandate| {
             if let Stage::Held(p) = mandate.stage
                 && p.node == node
-                && now >= mandate.twin_until
                 && member.held.get(replica).is_none_or(|h| h.token != p.token)
             {
                 if p.token.term < self.term {

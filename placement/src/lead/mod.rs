@@ -5,6 +5,7 @@
 //! majority of the voters, see [`super::election::elector`]. Recover with [`Lead::recover`], then
 //! [`LeadInput::TakeOffice`]: a lead that restarts is a new lead, with a new term.
 
+mod adoption;
 mod answers;
 mod brake;
 mod cold;
@@ -14,6 +15,7 @@ mod foreseen;
 mod forget;
 mod handover;
 mod in_force;
+mod io;
 mod links;
 mod mandates;
 mod marks;
@@ -25,36 +27,37 @@ mod preempt;
 mod record;
 mod replace;
 mod rooms;
+mod state;
 mod survey;
 mod transfer;
+mod twins;
 mod unmet;
 mod usual;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::demands::{PlaceRules, Priority};
-use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{AppContext, ControlMessage, HeldBrief, NodeFacts, Replace, RunPhase, Told};
-use codeco_protocol::resources::Resources;
-use codeco_protocol::token::{Epoch, MandateId, Term, Token};
-use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
-use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
+use codeco_protocol::ids::{MemberId, NodeId, NodeName, ReplicaId};
+use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::token::{Term, Token};
+use codeco_protocol::units::{BootTime, Micros};
 
 use super::advice::Advice;
-use super::attempt::{Placement, Stage};
-use super::brake::{Brake, Missing, Pace};
+use super::attempt::Stage;
+use super::brake::{Brake, Pace};
 use super::contact::ClusterContact;
-use super::decision::Decision;
-use super::lease::{LeadLease, LeaseConfig};
+use super::lease::LeadLease;
 use super::takeover::Takeover;
 
 pub use brake::{BrakeError, BrakeState};
 pub use constraints::power_of;
 pub use forget::ForgetError;
+pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub use preempt::Preemption;
 pub use record::LeadRecord;
 pub(crate) use replace::is_available;
+use state::HandedBack;
+pub use state::{Mandate, Member};
 pub use transfer::{TRANSFERS_MAX, Transfer, TransferError};
 
 /// Why a replica that was never placed is placed.
@@ -68,262 +71,6 @@ pub const MOVES_PER_SECOND: u64 = 1_000;
 pub const HISTORY_MAX: usize = 16_384;
 /// Most nodes of one cluster.
 pub const NODES_MAX: usize = 4_096;
-
-/// What does not change while the process lives.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct LeadConfig {
-    /// The lead itself.
-    pub id: MemberId,
-    /// Its cluster.
-    pub cluster: ClusterName,
-    /// How leases are counted.
-    pub lease: LeaseConfig,
-    /// How long the answer to a reservation is waited for, while nodes answer in time.
-    pub answer_within: Micros,
-    /// Time between repeats of an unanswered order.
-    pub resend: Micros,
-    /// How long an accepted replica without a node is kept before its mandate is handed back to a home that asks for it.
-    pub hand_back_after: Micros,
-    /// Capacity of the cluster's uplink, where it is declared.
-    pub uplink: Option<BitsPerSecond>,
-    /// Of the copies that nodes have left behind, at most so many are placed anew in any second.
-    pub moves_per_second: u64,
-    /// How long what runs on a drained node waits for a plan; not at all if nobody makes any.
-    pub plan_within: Micros,
-}
-
-impl LeadConfig {
-    /// Defaults for a small cluster on a local network.
-    #[must_use]
-    pub fn new(id: MemberId, cluster: ClusterName, lease: LeaseConfig) -> Self {
-        Self {
-            id,
-            cluster,
-            lease,
-            answer_within: Micros(Micros::from_secs(1).0.min(lease.duration.0)),
-            resend: Micros::from_millis(300),
-            hand_back_after: Micros::from_secs(5),
-            uplink: None,
-            moves_per_second: MOVES_PER_SECOND,
-            plan_within: Micros(0),
-        }
-    }
-}
-
-/// What a lead is told.
-#[derive(Debug, Clone, PartialEq)]
-pub enum LeadInput {
-    /// Begin (again) under a term that was won; one that is not above every known one is ignored.
-    TakeOffice(Term),
-    /// The same for a member that has seen no term since it started: the whole cluster may have been off.
-    TakeOfficeCold(Term),
-    /// The lead's own right to act, as the election grants it.
-    OwnLease(BootTime),
-    /// A control message of an authenticated member: a node of this cluster, or a home.
-    Message {
-        /// The sender, as its certificate says.
-        from: MemberId,
-        /// The message.
-        message: ControlMessage,
-    },
-    /// What forecasts say. Forgotten at the next start: it is only advice.
-    Advice(Advice),
-    /// Time has passed.
-    Tick,
-}
-
-/// What a lead wants done, in this order.
-#[derive(Debug, Clone, PartialEq)]
-pub enum LeadOutput {
-    /// On disk before anything that follows.
-    Journal(LeadRecord),
-    /// To a member.
-    Send {
-        /// Whom.
-        to: MemberId,
-        /// What.
-        message: ControlMessage,
-    },
-    /// Evidence to keep.
-    Decided(Box<Decision>),
-    /// Something people should see.
-    Note(LeadNote),
-    /// Out of office from now on: only a term above this one can decide here.
-    NeedsTerm(Term),
-}
-
-/// Something people should see.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LeadNote {
-    /// A term has begun.
-    TookOffice(Term),
-    /// Every member has reported or was waited out: decisions are made again.
-    Ready(Term),
-    /// A node enrolled for the first time.
-    Enrolled(NodeName),
-    /// A node's lease has been waited out: what needs one no longer runs there.
-    NodeLost(NodeName),
-    /// An operator has removed a node for good.
-    Forgotten(NodeName),
-    /// A lost node answers again.
-    NodeBack(NodeName),
-    /// A replica runs nowhere for now.
-    Unplaceable(ReplicaId, String),
-    /// A replica was promised by a node.
-    Placed(ReplicaId, NodeName, Token),
-    /// A copy that another has replaced is being stopped.
-    Revoked(ReplicaId, NodeName, Token),
-    /// A copy serves on while the one that is to replace it is placed.
-    Overlaps(ReplicaId, NodeName, Token),
-    /// A copy is to give way to a replica of a higher class: which.
-    Preempted(ReplicaId, NodeName, String),
-    /// A planned move to a node is left out: why.
-    Stays(ReplicaId, NodeName, String),
-    /// A copy unknown to this lead was found and taken over.
-    Adopted(ReplicaId, NodeName, Token),
-    /// Another home speaks for a replica from now on; what runs is left alone.
-    Rehomed(ReplicaId, Epoch),
-    /// A mandate went back to its home.
-    HandedBack(ReplicaId, String),
-    /// A copy that was found runs on without the bandwidth of its ASSURED channels: a link has no room for it.
-    Unassured(ReplicaId, String),
-    /// A message of an older lead or an older epoch was ignored.
-    Ignored(String),
-    /// A copy is stopped because its home has been silent for as long as it may be.
-    HomeLost(ReplicaId),
-    /// After a cold start a replica waits for its home.
-    AwaitsHome(ReplicaId),
-    /// A replica that has become `fence` waits for a lost node, which may run it without a lease.
-    AwaitsNode(ReplicaId, NodeName),
-    /// The home is heard again: the replica may run.
-    HomeHeard(ReplicaId),
-    /// Most nodes went missing at once: what was left behind there waits for them.
-    BrakeEngaged(Missing),
-    /// That is over.
-    BrakeReleased {
-        /// Whether an operator has said so; otherwise enough have come back.
-        by_operator: bool,
-    },
-}
-
-/// What a lead knows of a node.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Member {
-    /// Its name.
-    pub name: NodeName,
-    /// Its latest word about itself.
-    pub facts: Option<NodeFacts>,
-    /// When that came.
-    pub heard: Option<BootTime>,
-    /// Its lease, from this side.
-    pub lease: LeadLease,
-    /// The incarnation that reported to this term.
-    pub reported: Option<Incarnation>,
-    /// What it held when last heard.
-    pub held: BTreeMap<ReplicaId, HeldBrief>,
-    /// What it said was free when it last refused, until it speaks of itself again.
-    pub refused_with: Option<Resources>,
-    /// Whether its lease was waited out and it has not answered since.
-    pub lost: bool,
-    /// When that was.
-    lost_since: Option<BootTime>,
-    /// When it said what it holds.
-    pub told: Told,
-    next_fence: BootTime,
-}
-
-/// A mandate of this cluster.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Mandate {
-    /// The epoch it was given under: that of the tokens of its copies.
-    pub epoch: Epoch,
-    /// The right to speak for it; its owner is the home. Above `epoch` once another home has adopted the application.
-    pub home: Epoch,
-    /// The mandate.
-    pub mandate: MandateId,
-    /// What to run.
-    pub spec: WorkloadSpec,
-    /// Labels its node must have.
-    pub node_selector: Vec<(String, String)>,
-    /// The application around it.
-    pub context: AppContext,
-    /// Further rules for its place.
-    pub rules: PlaceRules,
-    /// Where it stands.
-    pub stage: Stage,
-    /// Whether the home wants it back.
-    pub recalled: bool,
-    /// What its node says of it.
-    pub run: RunPhase,
-    /// When it said so.
-    run_told: Told,
-    /// Generation that the node in `stage` was given.
-    pub placed_generation: u64,
-    /// That copy may run once only, whatever the specification says by now.
-    placed_fenced: bool,
-    /// What that takes.
-    placed_resources: Resources,
-    /// The channels it was given, which may be reserved on links.
-    placed_channels: Vec<ChannelSpec>,
-    /// Generation of the home's latest specification, which need not be allowed yet.
-    newest: u64,
-    /// When the home last asked for it.
-    wanted_at: BootTime,
-    accepted: bool,
-    refused: BTreeSet<NodeId>,
-    /// How often a node that had promised it would not run it after all, since it last served.
-    rejections: u32,
-    cause: &'static str,
-    next_try: BootTime,
-    next_send: BootTime,
-    /// Since when its node is waited for, if it was asked to reserve.
-    asked: Option<BootTime>,
-    idle_since: Option<BootTime>,
-    told_unplaceable: bool,
-    /// Until then a copy that served, and of which its node says that it does not yet, may serve after all.
-    doubt_until: BootTime,
-    /// What the home allows to be done with the present copy.
-    replace: Replace,
-    /// The copy that serves until the one in `stage` is ready.
-    outgoing: Option<replace::Outgoing>,
-    /// Where it goes by a plan, or stays.
-    destination: Option<NodeId>,
-    /// Until then it is to give way to somebody of a higher class.
-    gives_way: Option<BootTime>,
-    /// Of what class that one is, or was.
-    makes_room_for: Priority,
-    /// What the home was told last.
-    told: Option<replace::Told>,
-    /// Whether it may not run, because its home is silent.
-    suspended: bool,
-    /// Whether its last copy was left behind on a lost node, or may be on one that has not been heard in this term.
-    adrift: bool,
-    /// Whether it was told that the brake holds it.
-    told_held: bool,
-    /// What its copies have left for the next one.
-    left: Option<handover::Left>,
-    /// The last copy that may have run, as far as this lead knows.
-    last: Option<Placement>,
-    /// See [`marks::Doubt::Unconfirmed`].
-    unconfirmed: bool,
-    /// See [`marks::Doubt::Unleased`].
-    unleased: bool,
-    /// The node whose restart has ended its copy: the next one goes there if it can, where its files are.
-    returns_to: Option<NodeId>,
-    /// A new life of its node does not know its copy: until then an earlier life may still run it.
-    twin_until: BootTime,
-}
-
-/// A mandate that went back to its home.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct HandedBack {
-    epoch: Epoch,
-    mandate: MandateId,
-    /// The lead's term at the time.
-    term: Term,
-    /// What goes back with it, for a copy in another cluster.
-    left: Option<handover::Left>,
-}
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq)]
@@ -520,6 +267,7 @@ impl Lead {
                 mandate.cause = "lead took office";
             }
         });
+        self.wait_out_unreported();
         out.push(LeadOutput::Note(LeadNote::TookOffice(self.term)));
     }
 
@@ -696,7 +444,7 @@ impl Lead {
                 {
                     continue;
                 }
-                Stage::Idle => mandate.next_try,
+                Stage::Idle => mandate.next_try.max(mandate.twin_until),
                 Stage::Reserving(_) => mandate.asked.unwrap_or(now) + self.patience,
                 Stage::Committing(_) | Stage::Closing(_) => mandate.next_send,
                 Stage::Held(_) if mandate.is_outdated() => {

@@ -118,12 +118,15 @@ impl Lead {
     fn repeat_mandate(&mut self, now: BootTime, offer: Offer, out: &mut Vec<LeadOutput>) {
         let replica = offer.replica.clone();
         self.confirm(now, &replica, out);
+        let Some(known) = self.mandates.get_mut(&replica) else { return };
+        // A permission for a copy that is gone says nothing about the present one.
+        let present = known.present().map(|p| p.token);
+        let replace = if offer.allowed.1 == present { offer.allowed.0 } else { Replace::Keep };
+        let serves = known.outgoing.is_some() || matches!(known.stage, Stage::Held(_) | Stage::Committing(_));
+        let changes = offer.spec.generation > known.spec.generation && !(serves && replace == Replace::Keep);
         // A reservation for an older specification goes first, or it would count against the uplink that this one asks for.
-        let is_outdated = |m: &&mut Mandate| {
-            matches!(m.stage, Stage::Reserving(_)) && m.spec.generation < offer.spec.generation
-        };
-        if let Some(m) = self.mandates.get_mut(&replica).filter(is_outdated) {
-            m.stage.close();
+        if changes && matches!(known.stage, Stage::Reserving(_)) {
+            known.stage.close();
         }
         let offer = Offer { rules: self.granted(&replica, offer.rules), ..offer };
         let Some(known) = self.mandates.get_mut(&replica) else { return };
@@ -131,11 +134,7 @@ impl Lead {
         known.wanted_at = now;
         // It keeps the epoch of its tokens, whoever speaks for it by now.
         let offer = Offer { epoch: known.epoch, ..offer };
-        // What was allowed for a copy that is gone says nothing about the present one.
-        let present = known.present().map(|p| p.token);
-        let replace = if offer.allowed.1 == present { offer.allowed.0 } else { Replace::Keep };
-        let serves = matches!(known.stage, Stage::Held(_) | Stage::Committing(_));
-        if offer.spec.generation > known.spec.generation && !(serves && replace == Replace::Keep) {
+        if changes {
             let kept = known.clone();
             self.note_policy(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
@@ -297,7 +296,7 @@ impl Lead {
         }
         if m.stage.close() {
             m.next_send = now;
-        } else if !m.unleased {
+        } else if self.ready && !m.unleased && now >= m.twin_until {
             self.hand_back(replica, None, out);
         }
     }

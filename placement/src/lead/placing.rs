@@ -55,7 +55,7 @@ impl Lead {
         // Where there is not room for all, those of a higher class come first; those that labels bind to nodes before
         // those that may follow them.
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
-            .filter(|(_, m)| m.next_try <= now)
+            .filter(|(_, m)| m.next_try.max(m.twin_until) <= now)
             .filter(|(_, m)| m.recalled || self.standing(now, m) == Standing::Allowed)
             .filter(|(_, m)| self.may_move(m) && !m.unleased)
             .map(|(replica, m)| {
@@ -404,13 +404,10 @@ impl Lead {
         free: Resources,
         out: &mut Vec<LeadOutput>,
     ) {
+        self.weigh_end(from, replica, token, reason);
         let held =
             self.mandates.get(replica).filter(|m| m.stage.placement().is_some_and(|p| p.token == token));
-        if held.is_some_and(|m| now < m.twin_until) {
-            // The order is repeated, or the node is asked, after that.
-            return;
-        }
-        let restarted = *reason == ClosedReason::Stopped
+        let restarted = matches!(reason, ClosedReason::Stopped | ClosedReason::AlreadyClosed)
             && held.is_some_and(|m| {
                 m.returns_to == Some(from)
                     || (matches!(m.stage, Stage::Held(_)) && m.run == RunPhase::Waiting)

@@ -4,15 +4,13 @@ use bincode::{Decode, Encode};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::ids::{MemberId, NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{AppContext, RunPhase};
+use codeco_protocol::messages::AppContext;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::handover::Left;
 use super::{HandedBack, Lead, LeadOutput, Mandate, Member};
-use crate::attempt::Stage;
-use crate::lease::LeadLease;
 
 /// One record of a lead's journal. Variants are append-only, and older voters must read all: see `marks.rs`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -314,80 +312,5 @@ impl Lead {
             }
         }
         records
-    }
-}
-
-impl Member {
-    pub(super) fn new(name: NodeName, now: BootTime) -> Self {
-        Self {
-            name,
-            facts: None,
-            heard: None,
-            lease: LeadLease::assumed(now),
-            reported: None,
-            held: std::collections::BTreeMap::new(),
-            refused_with: None,
-            lost: false,
-            lost_since: None,
-            told: Default::default(),
-            next_fence: now,
-        }
-    }
-}
-
-impl Mandate {
-    pub(super) fn new(
-        epoch: Epoch,
-        mandate: MandateId,
-        spec: WorkloadSpec,
-        node_selector: Vec<(String, String)>,
-        context: AppContext,
-        rules: PlaceRules,
-        now: BootTime,
-    ) -> Self {
-        Self {
-            left: Left::told(&spec),
-            newest: spec.generation,
-            wanted_at: now,
-            epoch,
-            home: epoch,
-            mandate,
-            spec,
-            node_selector,
-            context,
-            rules,
-            stage: Stage::Idle,
-            recalled: false,
-            run: RunPhase::Waiting,
-            run_told: Default::default(),
-            placed_generation: 0,
-            placed_fenced: false,
-            placed_resources: Default::default(),
-            placed_channels: Vec::new(),
-            accepted: false,
-            refused: std::collections::BTreeSet::new(),
-            rejections: 0,
-            cause: super::NEW,
-            next_try: now,
-            next_send: now,
-            asked: None,
-            idle_since: None,
-            told_unplaceable: false,
-            doubt_until: now,
-            replace: Default::default(),
-            outgoing: None,
-            destination: None,
-            gives_way: None,
-            makes_room_for: Default::default(),
-            told: None,
-            suspended: false,
-            adrift: false,
-            told_held: false,
-            last: None,
-            unconfirmed: false,
-            unleased: false,
-            returns_to: None,
-            twin_until: BootTime(0),
-        }
     }
 }

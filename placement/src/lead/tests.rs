@@ -1,9 +1,16 @@
-use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
-use codeco_protocol::messages::{ClosedReason, ControlMessage as M, Held, HeldPhase, Profile, Told};
+use codeco_protocol::demands::PlaceRules;
+use codeco_protocol::ids::{AppName, AppUid, ClusterName, Incarnation, Namespace, ServiceName};
+use codeco_protocol::messages::{
+    AppContext, ClosedReason, ControlMessage as M, Held, HeldBrief, HeldPhase, NodeFacts, Profile, Replace,
+    RunPhase, Told,
+};
+use codeco_protocol::resources::Resources;
+use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{Bytes, MilliCpu};
-use codeco_protocol::workload::{PartitionPolicy, RestartPolicy};
+use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, WorkloadSpec};
 
 use super::*;
+use crate::lease::LeaseConfig;
 
 const LEAD: MemberId = MemberId(7);
 const HOME: MemberId = MemberId(9);
@@ -582,6 +589,7 @@ mod adoption;
 mod answers;
 mod brake;
 mod contact;
+mod disks;
 mod foreseen;
 mod handover;
 mod leaving;

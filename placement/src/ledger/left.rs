@@ -65,7 +65,7 @@ impl Ledger {
                 self.handle_runtime(now, replica, token, &RuntimeFact::Stopped, out);
             }
             // Said before, and forgotten since: the present term refuses it anyway.
-            None if !holds => self.send_closed(from, replica, token, ClosedReason::Stopped, out),
+            None if !holds => self.send_closed(from, replica, token, ClosedReason::AlreadyClosed, out),
             None => self.handle_close(from, term, replica, token, out),
         }
     }

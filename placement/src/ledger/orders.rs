@@ -300,6 +300,9 @@ impl Ledger {
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
         let stop = (!entry.vanished).then(|| LedgerOutput::Stop { replica: replica.clone(), token });
+        // A node vouches only for the end of a copy that it holds: its disk may be an older clone of the one that does.
+        let holds = entry.slot.held.is_some_and(|(held, _)| held == token);
+        let reason = if holds { ClosedReason::Stopped } else { ClosedReason::AlreadyClosed };
         match entry.slot.order_close(&mut term, order_term, token) {
             Verdict::Done => {
                 self.raise_term(term, out);
@@ -313,7 +316,7 @@ impl Ledger {
                 if entry.slot.held.is_none() {
                     *entry = Entry { slot: entry.slot, ..Entry::default() };
                 }
-                self.answer_closed(from, replica, token, news, term, ClosedReason::Stopped, out);
+                self.answer_closed(from, replica, token, news, term, reason, out);
             }
             Verdict::Stale(highest) => {
                 out.push(LedgerOutput::Send { to: from, message: ControlMessage::Stale { highest } });

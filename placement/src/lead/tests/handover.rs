@@ -70,6 +70,8 @@ fn lead_gives_the_next_copy_what_the_last_one_has_left_also_after_a_takeover_and
     assert!(!taken(&play.hear(node, left(first))), "its node has not reported: the copy may be the last one");
     play.joins(N1, 1_000);
     play.joins(N2, 800);
+    play.passes(Micros::from_secs(4), N2, &[]);
+    play.asks(N1, 1_000, vec![]);
     let second = play.stage().placement().expect("placed anew");
     let fresh = Checkpoint { reference: seven(), fresh: true };
     assert_eq!(play.commits(second.node, second.token), Some(fresh));

@@ -62,3 +62,18 @@ fn copies_that_are_up_to_date_hold_what_others_of_their_service_will_follow() {
     let held: Vec<bool> = site.unwrap().partners.iter().map(|partner| partner.assured).collect();
     assert_eq!(held, [false, true]);
 }
+
+#[test]
+fn copy_that_serves_while_it_is_replaced_is_not_changed_without_permission() {
+    let mut play = Play::with_nodes();
+    let (node, old) = play.placed(PartitionPolicy::Autonomous);
+    play.asks(node, 900, vec![brief(old)]);
+    reserve(&play.offered(1, 2, PartitionPolicy::Autonomous)).expect("another copy beside it");
+    let before = (play.stage(), play.journal.len());
+    let mut offer = play.offer(1, 3, PartitionPolicy::Fence);
+    if let M::Offer { replace, .. } = &mut offer {
+        *replace = Replace::Keep;
+    }
+    play.hear(HOME, offer);
+    assert_eq!((play.stage(), play.journal.len()), before);
+}

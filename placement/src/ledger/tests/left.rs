@@ -31,13 +31,15 @@ fn ledger_calls_what_has_left_something_closed_only_once_its_lead_has_that_and_n
     let old = Term { number: 0, owner: LEAD };
     let taken = |term| ControlMessage::Taken { term, replica: replica.clone(), token };
     assert!(matches!(answers(&node.order(taken(old)))[..], [ControlMessage::Stale { .. }]));
-    let closed = |out: &[LedgerOutput]| {
-        matches!(answers(out)[..], [ControlMessage::Closed { reason: ClosedReason::Stopped, .. }])
-    };
+    let closed = |out: &[LedgerOutput], expected| matches!(&answers(out)[..], [ControlMessage::Closed { reason, .. }] if *reason == expected);
     let next = Term { number: 2, owner: LEAD };
-    assert!(closed(&node.order(taken(next))));
+    assert!(closed(&node.order(taken(next)), ClosedReason::Stopped));
     let again = node.order(taken(next));
-    assert!(closed(&again), "also if the answer was lost");
+    assert!(closed(&again, ClosedReason::AlreadyClosed), "also if the answer was lost");
+    assert!(closed(
+        &node.order(ControlMessage::Close { term: next, replica: replica.clone(), token }),
+        ClosedReason::AlreadyClosed
+    ));
     assert!(!again.iter().any(|output| matches!(output, LedgerOutput::Journal(_))), "{again:?}");
     assert_eq!(node.ledger.free().cpu, MilliCpu(1_000));
 }
