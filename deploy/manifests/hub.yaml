@@ -312,7 +312,7 @@ spec:
                     nullable: true
                     type: object
                   coldStart:
-                    description: What a `fence` service does after its whole cluster
+                    description: The start of a `fence` service after its whole cluster
                       was off.
                     enum:
                     - askHome
@@ -388,7 +388,7 @@ spec:
                           nullable: true
                           type: object
                         coldStart:
-                          description: What a `fence` service does after its whole
+                          description: The start of a `fence` service after its whole
                             cluster was off.
                           enum:
                           - askHome

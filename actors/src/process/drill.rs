@@ -68,10 +68,9 @@ pub(super) fn inject(commons: &Arc<Commons>, fault: Fault) -> Result<(), String>
             tracing::warn!(?peers, ?what, seconds, "a bad network was asked for");
             what.check(&peers, life).map_err(|e| e.to_string())?;
             let commons = Arc::clone(commons);
-            soon(move || {
-                if let Err(error) = commons.transport.impair(peers, what, life) {
-                    tracing::warn!(%error, "the fault was not taken");
-                }
+            soon(move || match commons.transport.impair(peers, what, life) {
+                Ok(()) => tracing::warn!(seconds, "the bad network is in force"),
+                Err(error) => tracing::warn!(%error, "the fault was not taken"),
             });
             Ok(())
         }

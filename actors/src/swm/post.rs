@@ -219,7 +219,10 @@ impl Post {
         for message in messages.into_iter().take(BATCH_MAX) {
             if !may_send(&self.own, lead, from, &message) {
                 let to = format!("{:?}", message.addressee()).to_lowercase();
-                self.refuse(from, &format!("a message for the {to} that is not the sender's to send"));
+                // A new lead's first order to its own node may overtake the news of its election; it is repeated.
+                if from.id != self.own.id {
+                    self.refuse(from, &format!("a message for the {to} that is not the sender's to send"));
+                }
                 continue;
             }
             let pile = match message.addressee() {

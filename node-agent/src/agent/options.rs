@@ -144,7 +144,7 @@ pub struct AgentOptions {
     /// [default: unknown: it carries no ASSURED channel].
     #[arg(long, env = "CODECO_UPLINK")]
     pub uplink: Option<String>,
-    /// How long a node lease lasts, in milliseconds: the shorter of a node's and its lead's counts [default: 2000].
+    /// Length of a node lease, in milliseconds: the shorter of a node's and its lead's counts [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS")]
     pub lease_ms: Option<u64>,
     /// Of the replicas that lost nodes leave behind, at most so many are placed anew in any second; used where this node

@@ -24,7 +24,7 @@ pub(super) enum News {
     Gone(Slot),
 }
 
-/// How far [`Engine::spawn`] has come.
+/// The progress of [`Engine::spawn`].
 #[derive(Debug)]
 pub(super) enum Start {
     Made,

@@ -168,7 +168,7 @@ choice! {
 }
 
 choice! {
-    /// What a `fence` service does after its whole cluster was off; unset asks the home.
+    /// The start of a `fence` service after its whole cluster was off; unset asks the home.
     ColdStart {
         /// It waits until its home says that it has not moved meanwhile.
         #[default]

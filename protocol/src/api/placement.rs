@@ -65,7 +65,7 @@ pub struct PlacementRules {
     /// Which of two copies stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_reconnect: Option<OnReconnect>,
-    /// What a `fence` service does after its whole cluster was off.
+    /// The start of a `fence` service after its whole cluster was off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold_start: Option<ColdStart>,
     /// How many copies a change or a drain may take away at a time.

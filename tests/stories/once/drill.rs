@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use codeco_protocol::api::{ClusterStatus, ClusterView, EventView, ReplicaView};
+use codeco_protocol::api::{ClusterView, EventView, ReplicaView};
 use codeco_tests::{Fleet, Lease, Shape, mentioning, never, program};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -173,11 +173,9 @@ spec:
     /// Cuts the first agent off, and waits until that is so: a fault begins after its answer.
     pub(super) fn cut_off(&self, seconds: u64) {
         self.say(&format!("fault partition {} --for {seconds}s", self.name(0)));
-        // A member that misses several others at once declares none of them dead: it takes itself for cut off.
         self.until("the cut", || {
-            let missed = self.fleet.get::<ClusterView>("clusters").ok()?[0].status == ClusterStatus::NoLead;
             let log = fs::read_to_string(self.fleet.local.log_path("edge-1-node-1")).ok()?;
-            (missed || log.rsplit("a bad network").next()?.contains("CutOff")).then_some(())
+            log.contains("the bad network is in force").then_some(())
         });
     }
 

@@ -214,7 +214,7 @@ spec:
                     nullable: true
                     type: object
                   coldStart:
-                    description: What a `fence` service does after its whole cluster was off.
+                    description: The start of a `fence` service after its whole cluster was off.
                     enum:
                     - askHome
                     - alone
@@ -281,7 +281,7 @@ spec:
                           nullable: true
                           type: object
                         coldStart:
-                          description: What a `fence` service does after its whole cluster was off.
+                          description: The start of a `fence` service after its whole cluster was off.
                           enum:
                           - askHome
                           - alone
