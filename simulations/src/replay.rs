@@ -78,6 +78,20 @@ pub(crate) fn elector(
     })
 }
 
+/// The elector before it hears `input`, if that is an offer: see [`offer`].
+pub(crate) fn before_offer(core: &Elector, input: &ElectorInput) -> Option<Elector> {
+    matches!(input, ElectorInput::Message { message: ControlMessage::Offer { .. }, .. }).then(|| core.clone())
+}
+
+/// An offer states a wish, which a lead grants as far as it can at that moment. A timeout at the end of its step may allow
+/// more, and that is no effect of the repetition: here time acts first, then the offer comes twice.
+pub(crate) fn offer(mut before: Elector, now: BootTime, input: &ElectorInput) -> Result<(), Violation> {
+    before.handle(now, ElectorInput::Tick, &mut Vec::new());
+    let mut out = Vec::new();
+    before.handle(now, input.clone(), &mut out);
+    elector(&before, now, input, &out)
+}
+
 /// `timely`: the step has also done what was due by time alone.
 pub(crate) fn home(core: &Home, now: BootTime, input: &HomeInput, timely: bool) -> Result<(), Violation> {
     if !matches!(input, HomeInput::Message { .. }) {
