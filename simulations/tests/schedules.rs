@@ -13,7 +13,8 @@ fn schedules_of_a_hundred_seeds_break_no_invariant_and_meet_every_fault() {
 fn schedules_with_rare_meetings_of_chores_and_faults_break_no_invariant() {
     for seed in [
         6_005_844, 6_013_783, 7_003_538, 7_024_944, 7_026_933, 7_028_386, 7_031_888, 8_001_250, 7_050_176,
-        8_000_007, 8_015_344, 9_008_305, 9_019_253, 10_040_800, 10_043_810, 13_028_424,
+        8_000_007, 8_015_344, 9_008_305, 9_019_253, 10_040_800, 10_043_810, 13_028_424, 13_080_800,
+        13_084_524,
     ] {
         run(seed, false).unwrap_or_else(|failure| panic!("{failure}"));
     }

@@ -32,10 +32,10 @@ pub fn home_child(state: &Path, member: &Arc<Member>, seed: u64, policy: Policy)
 fn restore_home(state: &Path, member: &Arc<Member>, seed: u64) -> Restore<Home> {
     let path = state.join("home.journal");
     let mut home_config = HomeConfig::new(member.commons.own.id, seed);
-    home_config.first_revision = wall_now().0 << 16;
     home_config.remembers_clusters = member.commons.own.is_hub();
     Arc::new(move || {
-        let (path, home_config) = (path.clone(), home_config.clone());
+        let path = path.clone();
+        let home_config = HomeConfig { first_revision: wall_now().0 << 16, ..home_config.clone() };
         async move {
             let opened = tokio::task::spawn_blocking(move || Journal::open(&path, WRITER))
                 .await

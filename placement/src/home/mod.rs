@@ -412,12 +412,14 @@ impl Home {
     /// Restores a home from its journal.
     #[must_use]
     pub fn recover(config: HomeConfig, records: &[HomeRecord]) -> Self {
+        // A late bid for an earlier process must not pass for an answer to this one.
+        let next_request = config.first_revision + 1;
         let mut home = Self {
             config,
             apps: BTreeMap::new(),
             clusters: BTreeMap::new(),
             drained: BTreeSet::new(),
-            next_request: 1,
+            next_request,
             plans: BTreeMap::new(),
             next_plan: 0,
             copies: BTreeMap::new(),

@@ -341,12 +341,12 @@ impl Lead {
         self.looked_at = now;
         self.fence_the_silent(now, out);
         self.ask_homes(now, out);
-        self.stop_the_unheard(now, out);
         self.wait_out_the_lost(now, out);
         if !self.ready && self.takeover.is_complete() {
             self.ready = true;
             out.push(LeadOutput::Note(LeadNote::Ready(self.term)));
         }
+        self.stop_the_unheard(now, out);
         self.forget_settled_history(out);
         self.record_lease(now, out);
         if self.ready {

@@ -4,7 +4,7 @@ use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, LedgerRecord, RuntimeFact};
 use codeco_protocol::gossip::SealedDelta;
 use codeco_protocol::ids::MemberId;
-use codeco_protocol::messages::{ControlMessage, NodeFacts, Told};
+use codeco_protocol::messages::{ClosedReason, ControlMessage, NodeFacts, Told};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::Micros;
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,8 @@ impl Planted {
 }
 
 impl World {
-    /// A lead has taken office: with the defect it hears at once, as if of each node, that it holds nothing.
+    /// A lead has taken office: with the defect it hears at once, as if of each node, that its copies have stopped and it
+    /// holds nothing.
     pub(crate) fn skip_the_wait(&mut self, at: usize, term: Term) -> Result<(), Violation> {
         if self.planted != Some(Planted::LeadSkipsTheWait) {
             return Ok(());
@@ -63,7 +64,18 @@ impl World {
             .filter(|(_, member)| member.reported.is_none())
             .filter_map(|(node, member)| Some((node, member.facts.clone()?, member.told)))
             .collect();
+        let copies = elector
+            .lead()
+            .mandates()
+            .filter_map(|(replica, m)| Some((replica.clone(), m.stage.placement()?)));
+        let copies: Vec<_> = copies.collect();
         for (from, facts, told) in members {
+            for (replica, p) in copies.iter().filter(|(_, p)| p.node == from) {
+                let (replica, free) = (replica.clone(), facts.free.clone());
+                let message =
+                    ControlMessage::Closed { replica, token: p.token, reason: ClosedReason::Stopped, free };
+                self.feed_elector(at, ElectorInput::Message { from, message })?;
+            }
             let message = ControlMessage::Report { term, facts, held: Vec::new(), told };
             self.feed_elector(at, ElectorInput::Message { from, message })?;
         }

@@ -82,3 +82,14 @@ fn mandate_that_was_written_down_and_never_offered_does_not_wait_for_its_cluster
     let asked = play.waits(Micros::from_secs(1));
     assert_eq!(offers(&play.bids(&asked, WEST)), [(WEST, term(1, WEST), MandateId(2))]);
 }
+
+#[test]
+fn bids_for_an_earlier_process_of_the_home_are_no_answers() {
+    let mut play = Play::new();
+    let earlier = play.apply(app(1, 100));
+    play.home =
+        Home::recover(HomeConfig { first_revision: 1 << 16, ..HomeConfig::new(HOME, 1) }, &play.journal);
+    let asked = [play.sees_clusters(), play.waits(Micros(1))].concat();
+    assert_eq!(offers(&play.bids(&earlier, EAST)), []);
+    assert_eq!(offers(&play.bids(&asked, WEST)), [(WEST, term(1, WEST), MandateId(1))]);
+}
