@@ -4,28 +4,57 @@ use std::ops::Range;
 use std::process::Command;
 
 use codeco_simulations::fleet::{
-    Planted, Playing, Scenario, builtin_called, run, run_seeds, shrink, written_out,
+    Batch, Planted, Playing, Scenario, builtin_called, run, run_seeds, shrink, written_out,
 };
 
 fn scenario(name: &str) -> Scenario {
     builtin_called(name).unwrap().unwrap()
 }
 
-fn keep_every_promise(seeds: Range<u64>) {
-    let batch = run_seeds(&scenario("chaos"), seeds, 2, Playing::default(), &|_| {}).unwrap();
+fn keep_every_promise(scenario: &Scenario, seeds: Range<u64>) -> Batch {
+    let batch = run_seeds(scenario, seeds, 2, Playing::default(), &|_| {})
+        .unwrap_or_else(|failure| panic!("{failure}"));
     print!("{}", batch.counts);
-    assert!(batch.counts.moves > 0 && batch.counts.takeovers > 0 && batch.counts.reconciled > 0);
+    batch
 }
 
 #[test]
 fn fleets_under_chaos_keep_every_promise() {
-    keep_every_promise(0..4);
+    let counts = keep_every_promise(&scenario("chaos"), 0..4).counts;
+    assert!(counts.moves > 0 && counts.takeovers > 0);
+}
+
+/// Chaos draws a cut of that length too seldom for a few seeds to be sure of one.
+#[test]
+fn clusters_cut_off_beyond_lost_after_have_two_copies_brought_back_to_one() {
+    let text = "
+        fleet = { clusters = 2, nodes = 2 }
+        acts = [
+            { at_s = 6.0, act = { cut-clusters = { clusters = [0], for_s = 12.0 } } },
+            { at_s = 26.0, act = { cut-clusters = { clusters = [1], for_s = 12.0 } } },
+        ]
+        faults = { last_s = [36.0, 36.0] }
+
+        [users]
+        apps = 2
+        cpu = [100, 100]
+        fenced_percent = 0
+        lost_after_percent = 100
+        at_agents_percent = 0
+        requests_per_minute = 0.0
+    ";
+    let cuts = Scenario::parse("cuts", text).unwrap();
+    for seed in 0..2 {
+        let counts = keep_every_promise(&cuts, seed..seed + 1).counts;
+        assert!(counts.clusters_lost > 0 && counts.reconciled > 0, "seed {seed}");
+    }
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn fleets_of_two_dozen_seeds_under_chaos_keep_every_promise() {
-    keep_every_promise(0..24);
+    let counts = keep_every_promise(&scenario("chaos"), 0..24).counts;
+    assert!(counts.moves > 0 && counts.takeovers > 0 && counts.reconciled > 0);
 }
 
 /// Plays `seeds` twice, and `looked_at` with samples taken and without.
