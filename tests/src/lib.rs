@@ -21,6 +21,8 @@ mod pace;
 mod pods;
 mod process_table;
 mod real_node;
+#[cfg(test)]
+mod released;
 pub mod story;
 mod trouble;
 mod watch;
