@@ -15,15 +15,24 @@ pub(crate) struct EventLog {
     digest: u64,
     tail: VecDeque<String>,
     trace: bool,
-    pub(crate) lines: u64,
+    has_text: bool,
 }
 
 impl EventLog {
     pub(crate) fn new(trace: bool) -> Self {
-        Self { digest: 0xcbf2_9ce4_8422_2325, tail: VecDeque::with_capacity(TAIL), trace, lines: 0 }
+        Self { digest: 0xcbf2_9ce4_8422_2325, tail: VecDeque::with_capacity(TAIL), trace, has_text: true }
+    }
+
+    /// A log that digests only the times of its lines, for searches: formatting them takes much of a schedule's time.
+    pub(crate) fn without_text() -> Self {
+        Self { has_text: false, ..Self::new(false) }
     }
 
     pub(crate) fn line(&mut self, now: u64, text: fmt::Arguments<'_>) {
+        if !self.has_text {
+            self.digest = fold(self.digest, &now.to_le_bytes());
+            return;
+        }
         let mut line =
             if self.tail.len() == TAIL { self.tail.pop_front().unwrap_or_default() } else { String::new() };
         line.clear();
@@ -35,7 +44,6 @@ impl EventLog {
             let _ = writeln!(std::io::stdout(), "{line}");
         }
         self.tail.push_back(line);
-        self.lines += 1;
     }
 
     /// Something said about a run that is not part of it: only whoever reads its trace is told.

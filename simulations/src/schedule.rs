@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::chores::Chore;
 use crate::counts::Counts;
 use crate::invariant::{Invariant, Violation};
-use crate::log::fold;
+use crate::log::{EventLog, fold};
 use crate::queue::Event;
 use crate::world::World;
 
@@ -47,7 +47,16 @@ pub struct Failure {
 /// # Errors
 /// [`Failure`] with the invariant that was broken and the last events.
 pub fn run(seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
-    let mut world = World::new(seed, trace);
+    run_with(seed, EventLog::new(trace))
+}
+
+/// As [`run`], but faster: only a schedule that fails is played with the text of its events, in a second go.
+pub(crate) fn search(seed: u64) -> Result<Outcome, Box<Failure>> {
+    run_with(seed, EventLog::without_text()).map_err(|failure| run(seed, false).err().unwrap_or(failure))
+}
+
+fn run_with(seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
+    let mut world = World::new(seed, log);
     world.prepare_chore(Chore::of(seed));
     let played = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
     let violation = match played {

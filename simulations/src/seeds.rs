@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::counts::Counts;
 use crate::log::fold;
-use crate::schedule::{Failure, Outcome, run};
+use crate::schedule::{Failure, Outcome, search};
 
 /// What many schedules came to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub fn run_seeds(seeds: Range<u64>, threads: usize) -> Result<Batch, Box<Failure
                 if seed >= seeds.end {
                     break;
                 }
-                let result = run(seed, false);
+                let result = search(seed);
                 failed.fetch_or(result.is_err(), Ordering::Relaxed);
                 mine.push((seed, result));
             }

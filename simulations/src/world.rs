@@ -55,7 +55,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, trace: bool) -> Self {
+    pub(crate) fn new(seed: u64, log: EventLog) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let lease = LeaseConfig::default();
         let (mut nodes, mut electors, mut machines) = (Vec::new(), Vec::new(), BTreeMap::new());
@@ -97,7 +97,7 @@ impl World {
             rng,
             now: 0,
             queue: Queue::default(),
-            log: EventLog::new(trace),
+            log,
             clocks,
             nodes,
             electors,
