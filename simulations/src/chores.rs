@@ -13,7 +13,7 @@ use crate::queue::Event;
 use crate::world::World;
 
 /// The lease of nodes before or after [`Chore::ChangedLease`].
-pub(crate) const LONG_LEASE: Micros = Micros::from_secs(9);
+const LONG_LEASE: Micros = Micros::from_secs(14);
 
 /// See the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,10 +67,19 @@ pub(crate) struct Chores {
     pub(crate) backup: Option<Vec<HomeRecord>>,
     /// The lease that nodes are given one by one.
     next_lease: Micros,
+    /// No node is restarted before: a new lead needs some seconds to decide anything.
+    rests_until: u64,
     /// A disk has gone back: checkpoints that were left since are lost with it.
     pub(crate) went_back: bool,
     /// The home has gone back and cannot learn what was deleted since.
     pub(crate) home_is_alone: bool,
+}
+
+impl Chores {
+    /// Time by which faults last longer: under the long lease first copies start late, and waiting one out takes long.
+    pub(crate) fn slack(&self) -> u64 {
+        if self.kind == Some(Chore::ChangedLease) { 3 * LONG_LEASE.0 / 2 } else { 0 }
+    }
 }
 
 impl World {
@@ -78,14 +87,14 @@ impl World {
         self.chores.kind = kind;
         match kind {
             None | Some(Chore::ChangedPolicy) => return,
-            Some(Chore::ChangedLease) if self.rng.bool() => self.chores.next_lease = LONG_LEASE,
+            Some(Chore::ChangedLease) if self.rng.u8(..3) == 0 => self.chores.next_lease = LONG_LEASE,
             Some(Chore::ChangedLease) => {
                 (0..self.nodes.len()).for_each(|node| self.set_lease(node, LONG_LEASE));
             }
             Some(Chore::HomeBackup | Chore::HomeBackupAlone | Chore::SecondHome) => self.start_peer(),
             Some(_) => {}
         }
-        let span = self.rng.u64(3_000_000..7_000_000);
+        let span = self.chores.slack() / 3 + self.rng.u64(3_000_000..7_000_000);
         self.after(span, Event::Chore);
     }
 
@@ -96,17 +105,12 @@ impl World {
             if matches!(kind, Chore::CopiedDisk | Chore::ChangedLease) { 3_000_000 } else { 15_000_000 };
         let span = self.rng.u64(longest / 6..longest);
         self.after(span, Event::Chore);
-        let node = self.rng.usize(0..self.nodes.len());
+        let node = self.node_for_chore();
         self.log.line(self.now, format_args!("chore {kind:?}"));
         match kind {
             Chore::CopiedDisk => self.copy_disk(node),
-            Chore::ChangedLease => {
-                self.counts.lease_changes += 1;
-                self.crash_agent(node)?;
-                self.crash_elector(node)?;
-                self.set_lease(node, self.chores.next_lease);
-                Ok(())
-            }
+            Chore::ChangedLease if self.now < self.chores.rests_until => Ok(()),
+            Chore::ChangedLease => self.change_lease(node),
             Chore::LostSite => self.lose_site(self.nodes[node].cluster),
             Chore::SiteSnapshot => self.snapshot_or_restore(),
             Chore::HomeBackup | Chore::HomeBackupAlone => {
@@ -115,6 +119,55 @@ impl World {
             }
             Chore::ChangedPolicy | Chore::SecondHome => Ok(()),
         }
+    }
+
+    /// Mostly a node with a `fence` copy: chores elsewhere seldom put a rule to the test.
+    fn node_for_chore(&mut self) -> usize {
+        let has_copy = |node: &usize| self.nodes[*node].runtime.has_fenced();
+        let with_copies: Vec<usize> = (0..self.nodes.len()).filter(has_copy).collect();
+        let aimed = self.rng.choice(with_copies).filter(|_| self.rng.u8(..4) != 0);
+        aimed.unwrap_or_else(|| self.rng.usize(0..self.nodes.len()))
+    }
+
+    /// Restarts a node with the next lease. Leads and nodes with `fence` copies come last, and the lead may go while such a
+    /// node is cut off: its successor then has another lease than that node.
+    fn change_lease(&mut self, node: usize) -> Result<(), Violation> {
+        let cluster = self.nodes[node].cluster;
+        let lead = self.lead_of(cluster).map(|(at, _)| at);
+        let (own, next) =
+            (self.nodes[node].config.lease, LeaseConfig::default().at_least(self.chores.next_lease));
+        if !self.nodes[node].runtime.has_fenced() || own == next {
+            return self.restart_with_next_lease(node);
+        }
+        let mut others = self.nodes_of(cluster);
+        others.retain(|other| *other != node);
+        let mut waiting = others.clone();
+        waiting.retain(|other| Some(*other) != lead && self.nodes[*other].config.lease != next);
+        if waiting.is_empty() {
+            self.log.line(
+                self.now,
+                format_args!("node {node} keeps its lease of {}, and is cut off", own.duration),
+            );
+            let span = self.rng.u64(LONG_LEASE.0 / 2..LONG_LEASE.0 * 2);
+            self.chores.rests_until = self.now + LONG_LEASE.0;
+            others.into_iter().for_each(|other| self.cut_both_ways(node, other, span));
+            waiting.extend(lead.filter(|_| self.rng.u8(..4) != 0));
+        }
+        waiting.into_iter().try_for_each(|other| self.restart_with_next_lease(other))
+    }
+
+    fn restart_with_next_lease(&mut self, node: usize) -> Result<(), Violation> {
+        self.counts.lease_changes += 1;
+        self.crash_agent(node)?;
+        self.crash_elector(node)?;
+        self.set_lease(node, self.chores.next_lease);
+        if self.rng.u8(..4) != 0 {
+            // An update takes less long than a crash may.
+            let down = self.rng.u64(10_000..500_000);
+            self.after(down, Event::AgentStart { node, life: self.nodes[node].life });
+            self.after(down, Event::ElectorStart { node, life: self.electors[node].life });
+        }
+        Ok(())
     }
 
     fn set_lease(&mut self, node: usize, duration: Micros) {
@@ -154,6 +207,13 @@ impl World {
 
     fn lose_site(&mut self, cluster: usize) -> Result<(), Violation> {
         self.switch_off(cluster)?;
+        if self.rng.bool() {
+            // Its power is back before its uplink.
+            let span = self.rng.u64(8_000_000..20_000_000);
+            for node in self.nodes_of(cluster) {
+                self.cut_both_ways(node, self.home_machine(), span);
+            }
+        }
         let (now, mut out) = (self.read_clock(self.home_machine()), Vec::new());
         let Some(home) = &mut self.home.home else { return Ok(()) };
         self.counts.lost_sites += 1;

@@ -122,10 +122,14 @@ impl World {
         self.log.line(self.now, format_args!("machine {machine} is cut off"));
         let span = self.rng.u64(500_000..15_000_000);
         for other in (0..=self.nodes.len()).filter(|other| *other != machine) {
-            for (from, to) in [(machine, other), (other, machine)] {
-                self.network.cut(from, to);
-                self.after(span, Event::Heal { from, to });
-            }
+            self.cut_both_ways(machine, other, span);
+        }
+    }
+
+    pub(crate) fn cut_both_ways(&mut self, a: usize, b: usize, span: u64) {
+        for (from, to) in [(a, b), (b, a)] {
+            self.network.cut(from, to);
+            self.after(span, Event::Heal { from, to });
         }
     }
 

@@ -71,7 +71,7 @@ fn run_with(seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
 }
 
 fn play(world: &mut World) -> Result<u64, Violation> {
-    let mut faults_end = world.rng.u64(8_000_000..30_000_000);
+    let mut faults_end = world.rng.u64(8_000_000..30_000_000) + world.chores.slack();
     world.begin(faults_end);
     let mut settled = 0;
     while let Some((at, event)) = world.queue.pop() {

@@ -34,6 +34,11 @@ fn shortened_lease_runs_twice_unless_the_longest_counts() {
 }
 
 #[test]
+fn shortened_lease_makes_two_leads_unless_the_longest_counts() {
+    is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::OneLead);
+}
+
+#[test]
 fn changed_policy_runs_twice_unless_that_of_the_copy_counts() {
     is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single);
 }
