@@ -170,12 +170,13 @@ spec:
         }
     }
 
-    /// Cuts the first agent off, and waits until that is so: a fault begins after its answer.
+    /// Cuts the first agent off, or the one in its place, and waits until that is so: a fault begins after its answer.
     pub(super) fn cut_off(&self, seconds: u64) {
         self.say(&format!("fault partition {} --for {seconds}s", self.name(0)));
         self.until("the cut", || {
-            let log = fs::read_to_string(self.fleet.local.log_path("edge-1-node-1")).ok()?;
-            log.contains("the bad network is in force").then_some(())
+            let logs = ["edge-1-node-1", "other-0"].map(|name| self.fleet.local.log_path(name));
+            let mut logs = logs.iter().filter_map(|path| fs::read_to_string(path).ok());
+            logs.any(|log| log.contains("the bad network is in force")).then_some(())
         });
     }
 
