@@ -11,7 +11,7 @@ use codeco_protocol::gossip::{
     Hint, Liveness, MembershipInput, MembershipOutput, Parting, Probe, Ring, RingConfig, Rumor,
 };
 use codeco_protocol::identity::Expected;
-use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_protocol::transport::{
     CloseReason, ConnectError, ConnectionEnd, PeerConnection, RefusalReason, is_relayed,
 };
@@ -59,6 +59,8 @@ pub trait Watcher: Send + Sync + 'static {
     fn changed(&self, member: &Identity, liveness: Liveness);
     /// This member hears nobody (`true`), or somebody again.
     fn cut_off(&self, cut_off: bool);
+    /// A later process has this identity, as after a copy of the disk. Called once.
+    fn superseded(&self);
     /// Where members of our cluster can be dialled: to be kept for the next start.
     fn peers_known(&self, peers: Vec<SocketAddr>);
 }
@@ -347,6 +349,14 @@ impl LinksActor {
         Err(ConnectError::NotTrusted { addr, reason, detail: detail.to_owned() })
     }
 
+    /// The other side of [`Self::screen`]. Only a hub or the own cluster is believed: the word ends this node's leases.
+    fn refused_by(&self, peer: &Role, reason: RefusalReason) {
+        let is_believed = *peer == Role::Hub || *peer == self.commons.own.role;
+        if reason == RefusalReason::Superseded && is_believed && self.commons.post.supersede() {
+            self.config.watcher.superseded();
+        }
+    }
+
     /// A connection is up. Where there are two between the same lives of two members, both sides keep the one that is not
     /// relayed, else the one dialled by the lower id, so that they agree without a word.
     fn up(&self, now: BootTime, connection: PeerConnection, state: &mut LinksState) {
@@ -491,8 +501,9 @@ impl LinksActor {
             }
             _ => Parting::Lost,
         };
-        if let ConnectionEnd::ByPeer { reason: CloseReason::Refused(_), .. } = end {
+        if let ConnectionEnd::ByPeer { reason: CloseReason::Refused(reason), .. } = end {
             state.routes.refused(now, member);
+            self.refused_by(&current.identity().role, *reason);
         }
         self.judge(now, MembershipInput::Disconnected { member, parting }, state);
         for target in state.targets.values_mut().filter(|target| target.who == Some(member)) {

@@ -235,6 +235,17 @@ impl Member {
         self.update(|fact| fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; ")));
     }
 
+    /// Makes an event of a later process with this identity, and ends this one's readiness for good.
+    pub fn note_superseded(&self, object_kind: &'static str, effect: &str) {
+        let message = format!(
+            "a later process has its identity, as after a copy of its disk: {effect}. If this is the one to stay, stop the \
+             other and restart this one"
+        );
+        self.readiness.unmet("identity", &message);
+        let (kind, reason, object) = (EventType::Warning, "Superseded", self.name.clone());
+        self.events.tell(Note { kind, reason, object_kind, object, message });
+    }
+
     /// What this member says of itself.
     #[must_use]
     pub fn fact(&self) -> MemberFact {

@@ -5,7 +5,7 @@
 //! cores repeat what is not answered.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
@@ -72,6 +72,7 @@ pub struct Post {
     sessions: OnceLock<Sessions>,
     directory: RwLock<BTreeMap<MemberId, Identity>>,
     in_flight: AtomicU64,
+    superseded: AtomicBool,
     myself: Weak<Post>,
     on_refusal: OnceLock<Teller>,
     /// What was counted.
@@ -89,6 +90,7 @@ impl Post {
             sessions: OnceLock::new(),
             directory: RwLock::new(BTreeMap::new()),
             in_flight: AtomicU64::new(0),
+            superseded: AtomicBool::new(false),
             myself: myself.clone(),
             on_refusal: OnceLock::new(),
             counters: PostCounters::default(),
@@ -116,6 +118,12 @@ impl Post {
     /// Says which member leads this node's cluster: only its orders are passed to the ledger.
     pub fn set_lead(&self, lead: MemberId) {
         *self.lead.write().unwrap_or_else(PoisonError::into_inner) = Some(lead);
+    }
+
+    /// Delivers no lease from now on, because a later process has this identity; `true` the first time. It is final: the
+    /// later one may give replicas away, and only a new start asks their homes.
+    pub fn supersede(&self) -> bool {
+        !self.superseded.swap(true, Ordering::Relaxed)
     }
 
     /// Says who is told of refused messages: sender, and what was wrong. Once.
@@ -223,6 +231,10 @@ impl Post {
                 if from.id != self.own.id {
                     self.refuse(from, &format!("a message for the {to} that is not the sender's to send"));
                 }
+                continue;
+            }
+            if matches!(message, ControlMessage::LeaseGrant { .. }) && self.superseded.load(Ordering::Relaxed)
+            {
                 continue;
             }
             let pile = match message.addressee() {

@@ -42,6 +42,10 @@ impl Watcher for HubWatcher {
 
     fn cut_off(&self, _: bool) {}
 
+    fn superseded(&self) {
+        self.member.note_superseded("Member", "members refuse it");
+    }
+
     fn peers_known(&self, _: Vec<SocketAddr>) {}
 }
 /// Whether a member is the lead of its cluster, as far as this hub has heard: it describes the cluster, under a term of

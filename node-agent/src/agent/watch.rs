@@ -165,6 +165,10 @@ impl Watcher for AgentWatcher {
         });
     }
 
+    fn superseded(&self) {
+        self.member.note_superseded("Node", "it takes no more leases, so its `fence` replicas end");
+    }
+
     fn peers_known(&self, peers: Vec<SocketAddr>) {
         // Only a help for the next start: an error costs a little time then.
         if let Ok(text) = serde_json::to_string(&peers) {

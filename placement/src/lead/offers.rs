@@ -117,6 +117,7 @@ impl Lead {
     /// The same mandate again: a repeat, or a newer specification.
     fn repeat_mandate(&mut self, now: BootTime, offer: Offer, out: &mut Vec<LeadOutput>) {
         let replica = offer.replica.clone();
+        self.wait_out_original_site(now, &replica);
         self.confirm(now, &replica, out);
         let Some(known) = self.mandates.get_mut(&replica) else { return };
         // A permission for a copy that is gone says nothing about the present one.

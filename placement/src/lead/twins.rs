@@ -46,7 +46,17 @@ impl Lead {
             && let Some(member) = m.stage.placement().and_then(|p| self.members.get(&p.node))
             && Rule::UnseenEndIsWaitedOut.holds()
         {
-            m.twin_until = member.lease.waited_out_at(&self.config.lease).max(self.inherited_leases_end);
+            let lease_ends = member.lease.waited_out_at(&self.config.lease).max(self.inherited_leases_end);
+            m.twin_until = m.twin_until.max(lease_ends);
+        }
+    }
+
+    /// A home offers a mandate for the first time since a cold start. The whole site may be a clone, whose original grants
+    /// its own leases: it stops that only now, when the home's side refuses it.
+    pub(super) fn wait_out_original_site(&mut self, now: BootTime, replica: &ReplicaId) {
+        let lease_ends = now + self.lease_in_force().wait_out();
+        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.unconfirmed) {
+            m.twin_until = m.twin_until.max(lease_ends);
         }
     }
 

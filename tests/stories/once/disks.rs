@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use codeco_console::local::get;
 use codeco_protocol::api::ClusterView;
 use codeco_tests::{Story, host, never, story};
 
@@ -12,6 +13,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(site_restored_from_a_snapshot_gives_up_what_was_moved_and_deleted_since, 3),
     story!(lost_site_switched_on_without_the_hub_starts_only_what_may_start_alone, 3),
     story!(copied_disk_starts_its_replica_after_the_original_and_under_a_greater_token, 5),
+    story!(copied_site_of_one_machine_takes_over_from_its_original_and_gives_back, 4),
     story!(node_that_joins_another_cluster_takes_nothing_along, 5),
     story!(machine_replaced_under_its_name_takes_work_and_the_old_one_is_forgotten, 4),
     story!(only_machine_of_a_site_is_replaced_only_after_its_loss_is_declared, 2),
@@ -88,12 +90,30 @@ fn lost_site_switched_on_without_the_hub_starts_only_what_may_start_alone() {
 fn copied_disk_starts_its_replica_after_the_original_and_under_a_greater_token() {
     let mut drill = Drill::start(1, 3);
     let (_, node) = drill.run_off_the_lead(FENCE);
+    start_a_copy(&mut drill, node);
+    drill.ready("db", 2);
+}
+
+/// The only voter grants its own leases: no lead can take them from the original.
+fn copied_site_of_one_machine_takes_over_from_its_original_and_gives_back() {
+    let mut drill = Drill::start(1, 1);
+    drill.run("db", FENCE);
+    start_a_copy(&mut drill, 0);
+    drill.ready("db", 2);
+    let (status, why) = get(drill.fleet.local.agents()[0].http(), "/readyz").unwrap();
+    assert!(status == 503 && why.contains("a later process has its identity"), "{status} {why}");
+
+    drill.fleet.local.kill(Some(0));
+    drill.fleet.local.start_agent(0).unwrap();
+    drill.ready("db", 3);
+}
+
+fn start_a_copy(drill: &mut Drill, node: usize) {
     let (copy, any) = (drill.folder(node).with_file_name("copy"), format!("{}:0", host()));
     copy_disk(&drill.folder(node), &copy);
     let options =
         [("--state", copy.to_str().unwrap()), ("--listen", &any), ("--http", &any), ("--api", &any)];
     drill.start_like(drill.command_of(node), &options);
-    drill.ready("db", 2);
 }
 
 fn node_that_joins_another_cluster_takes_nothing_along() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_protocol::identity::Expected;
-use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_protocol::transport::{Backoff, BackoffBounds, ConnectError, is_relayed};
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -43,6 +43,10 @@ impl LinksActor {
     ) {
         let Some(target) = state.targets.get_mut(&address) else { return };
         target.dialling = false;
+        if let (ConnectError::Refused { reason, .. }, Expected::Hub) = (error, &target.expected) {
+            // The refusal has overtaken the hub's greeting.
+            self.refused_by(&Role::Hub, *reason);
+        }
         if let Some(member) = target.member() {
             state.routes.failed(member, way);
         }

@@ -78,3 +78,18 @@ fn fenced_copy_that_its_node_does_not_know_is_waited_out() {
         );
     }
 }
+
+#[test]
+fn cloned_site_waits_out_its_original_from_the_first_word_of_the_home() {
+    let mut play = Play::with_nodes();
+    play.placed(PartitionPolicy::Fence);
+    let mut play = Play::on(play.journal);
+    play.feed(LeadInput::TakeOfficeCold(play.lead.term().next_for(LEAD)));
+    play.reports(N1, 1_000, vec![]);
+    let mut sent = play.passes(Micros::from_secs(20), N1, &[]);
+    sent.extend(play.offered(1, 1, PartitionPolicy::Fence));
+    sent.extend(play.passes(config().lease.duration, N1, &[]));
+    sent.extend(play.offered(1, 1, PartitionPolicy::Fence));
+    assert!(!goes_elsewhere(&sent), "the original may still have a lease: {sent:?}");
+    assert!(goes_elsewhere(&play.passes(Micros::from_secs(1), N1, &[])), "later offers add no wait");
+}
