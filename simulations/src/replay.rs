@@ -2,7 +2,6 @@
 
 use codeco_placement::election::elector::{Elector, ElectorInput, ElectorOutput};
 use codeco_placement::home::{Home, HomeInput, HomeOutput};
-use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerInput, LedgerOutput};
 use codeco_protocol::election::ElectionMessage;
 use codeco_protocol::messages::ControlMessage;
@@ -56,24 +55,35 @@ pub(crate) fn elector(
     if out.iter().any(|o| matches!(o, ElectorOutput::Journal(_)) || canvasses(o)) {
         return Ok(());
     }
-    let (mut copy, core) = (next.clone(), &next);
+    let mut copy = next.clone();
     out.clear();
     copy.handle(now, input.clone(), &mut out);
-    let stages = |lead: &Lead| {
-        lead.mandates()
+    let stages = |core: &Elector| {
+        let mandates = core.lead().mandates();
+        mandates
             .map(|(replica, m)| (replica.clone(), m.stage, m.recalled, m.run, m.placed_generation))
             .collect::<Vec<_>>()
     };
-    let same = copy.snapshot() == core.snapshot()
-        && stages(copy.lead()) == stages(core.lead())
-        && copy.lead().is_ready() == core.lead().is_ready()
-        && copy.in_office().is_some() == core.in_office().is_some()
-        && !out.iter().any(|o| matches!(o, ElectorOutput::Journal(_)));
-    check(same, Invariant::Replay, || {
+    let records =
+        |out: &[ElectorOutput]| out.iter().filter(|o| matches!(o, ElectorOutput::Journal(_))).count();
+    let is_like = |core: &Elector, written: usize| {
+        copy.snapshot() == core.snapshot()
+            && stages(&copy) == stages(core)
+            && copy.lead().is_ready() == core.lead().is_ready()
+            && copy.in_office().is_some() == core.in_office().is_some()
+            && records(&out) == written
+    };
+    // That tick may itself have made something possible, by giving up a planned move. A further one does that as well.
+    let is_like_a_tick = || {
+        let (mut control, mut out) = (next.clone(), Vec::new());
+        control.handle(now, ElectorInput::Tick, &mut out);
+        is_like(&control, records(&out))
+    };
+    check(is_like(&next, 0) || is_like_a_tick(), Invariant::Replay, || {
         format!(
             "elector, by {input:?}, which led to {out:?}\n  stages {:?}\n  then {:?}",
-            stages(core.lead()),
-            stages(copy.lead())
+            stages(&next),
+            stages(&copy)
         )
     })
 }
