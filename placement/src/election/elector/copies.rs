@@ -47,6 +47,8 @@ pub(super) struct Follower {
     /// When it was heard last, or first looked for.
     pub(super) heard: BootTime,
     pub(super) next_invite: BootTime,
+    /// It surely votes for no other lead before.
+    pub(super) bound_until: BootTime,
     /// Records up to this one are on their way.
     sent: u64,
     snapshot: Option<Outgoing>,
@@ -55,7 +57,16 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn of(now: BootTime, life: Option<Incarnation>) -> Self {
-        Self { life, last: None, heard: now, next_invite: now, sent: 0, snapshot: None, next_send: now }
+        Self {
+            life,
+            last: None,
+            heard: now,
+            next_invite: now,
+            bound_until: BootTime(0),
+            sent: 0,
+            snapshot: None,
+            next_send: now,
+        }
     }
 }
 
@@ -69,13 +80,18 @@ impl Elector {
         }
         reign.office.stored(voter, last);
         follower.heard = now;
+        let term = reign.office.term();
+        let has_caught_up = last.term == term && follower.last.is_none_or(|known| known.term != term);
         // Late news of less are no news.
-        if follower.last.is_none_or(|known| known.term != reign.office.term() || last > known) {
+        if follower.last.is_none_or(|known| known.term != term || last > known) {
             follower.last = Some(last);
         }
         if follower.snapshot.as_ref().is_some_and(|snapshot| last >= snapshot.at) {
             follower.snapshot = None;
             follower.sent = last.sequence;
+        }
+        if has_caught_up && follower.bound_until <= now {
+            reign.ask_soon(now);
         }
     }
 

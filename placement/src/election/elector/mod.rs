@@ -363,7 +363,7 @@ impl Elector {
     /// Whether this member leads now: its lease holds and what opened its term is on a majority.
     #[must_use]
     pub fn leads(&self, now: BootTime) -> bool {
-        matches!(&self.standing, Standing::Reigning(reign) if reign.open && reign.office.may_act(now))
+        matches!(&self.standing, Standing::Reigning(reign) if reign.open && reign.may_act(now))
     }
 
     /// The records as they are known here, whoever leads.

@@ -41,8 +41,12 @@ pub(super) struct Reign {
     give_up: BootTime,
     pub(super) next_tend: BootTime,
     next_send: BootTime,
-    /// The span for which a voter binds itself at least while it lacks this term's records, and so this lead's lease.
+    /// The span for which a voter binds itself at least while its records do not name this lead's lease.
     pub(super) first_lease: Micros,
+    /// The end of the records with which it stood: these name `first_lease`.
+    pub(super) stood_with: Position,
+    /// The record of this term from which on they name this lead's lease.
+    lease_named_at: u64,
 }
 
 impl Reign {
@@ -67,7 +71,24 @@ impl Reign {
             next_tend: now,
             next_send: now,
             first_lease: lease.duration,
+            stood_with: Position::default(),
+            lease_named_at: 0,
         }
+    }
+
+    /// A voter learns from its records how long a vote binds. One that lags goes by its own option, which may be shorter
+    /// than any that this lead knows: its vote elects, but nothing is done on the strength of it.
+    pub(super) fn may_act(&self, now: BootTime) -> bool {
+        let bound = |voter: Voter| match self.followers.get(&voter.member) {
+            _ if voter.member == self.office.term().owner => Some(self.office.granted_until(voter)),
+            follower => follower.filter(|of| of.life == Some(voter.incarnation)).map(|of| of.bound_until),
+        };
+        self.office.may_act(now) && self.office.electorate().reached(bound).is_some_and(|until| now < until)
+    }
+
+    /// A voter that has just caught up is asked again at once.
+    pub(super) fn ask_soon(&mut self, now: BootTime) {
+        self.next_ask = self.next_ask.min(now);
     }
 
     pub(super) fn next_tick(&self) -> BootTime {
@@ -147,7 +168,16 @@ impl Elector {
         if reign.office.term() != term {
             return;
         }
-        reign.office.granted(voter, nonce, if last.term == term { duration } else { reign.first_lease });
+        let knows_lease = last.term == term && last.sequence >= reign.lease_named_at;
+        let is_new =
+            reign.office.granted(voter, nonce, if knows_lease { duration } else { reign.first_lease });
+        if let Some(follower) = reign.followers.get_mut(&voter.member)
+            && is_new
+            && follower.life == Some(voter.incarnation)
+            && (last.term == term || last == reign.stood_with)
+        {
+            follower.bound_until = reign.office.granted_until(voter);
+        }
         self.note_stored(now, voter, last);
         self.open_if_won(now, out);
     }
@@ -171,6 +201,11 @@ impl Elector {
         let was_warm = std::mem::replace(&mut self.warm, true);
         let input = if was_warm { LeadInput::TakeOffice(term) } else { LeadInput::TakeOfficeCold(term) };
         self.feed_lead(now, vec![input], out);
+        if let Standing::Reigning(reign) = &mut self.standing
+            && reign.first_lease < self.config.lease.duration
+        {
+            reign.lease_named_at = reign.office.last().sequence;
+        }
     }
 
     /// Whether the lead has looked at the time a moment ago.
@@ -255,7 +290,7 @@ impl Elector {
     /// that made it so.
     fn release(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let Standing::Reigning(reign) = &mut self.standing else { return };
-        if !reign.office.may_act(now) {
+        if !reign.may_act(now) {
             return;
         }
         let Some(committed) = reign.office.committed() else { return };

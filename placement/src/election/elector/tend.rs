@@ -58,7 +58,7 @@ impl Elector {
         let Standing::Reigning(reign) = &mut self.standing else { return };
         // An even number of voters is only a step on the way, and bears no more losses than one voter less: on with it.
         let between = reign.office.electorate().voters().count() % 2 == 0;
-        if (reign.next_tend > now && !between) || !reign.office.may_act(now) {
+        if (reign.next_tend > now && !between) || !reign.may_act(now) {
             return;
         }
         reign.next_tend = now + resend;
@@ -105,7 +105,7 @@ impl Elector {
                 Some(life) => {
                     let voter = Self::as_voter(*member, life);
                     let near = reign.office.stored_by(voter).is_some_and(|at| at + 8 >= end.sequence);
-                    if near && reign.office.granted_until(voter) > now {
+                    if near && follower.bound_until > now {
                         ready.push(voter);
                     }
                 }

@@ -23,6 +23,7 @@ fn three() -> Electorate {
 }
 
 /// Electors with their disks, and letters between them on their way.
+#[derive(Clone)]
 struct Net {
     now: BootTime,
     config: BTreeMap<MemberId, ElectorConfig>,
@@ -385,4 +386,35 @@ fn voter_whose_letters_overtake_each_other_has_all_records_once_the_first_is_the
     assert_eq!(net.electors[&voter].last().sequence, last.sequence + 20);
     assert_eq!(net.disks[&voter].len(), written + 20);
     assert!(net.electors[&voter].early.is_empty());
+}
+
+/// The cut comes at every moment of the election, so also before, and while, the voters get the longer lease's record.
+#[test]
+fn lead_with_a_longer_lease_than_its_voters_know_of_is_alone_whenever_it_is_cut_off() {
+    let mut net = Net::of(&three(), &[]);
+    net.pass(Micros::from_secs(3));
+    let lead = net.lead();
+    let longer = LeadConfig {
+        lease: LeaseConfig::default().at_least(Micros::from_secs(6)),
+        ..net.config[&lead].lead.clone()
+    };
+    for lags in [false, true] {
+        for millis in (0..20).step_by(2) {
+            let mut net = net.clone();
+            net.config.insert(lead, ElectorConfig::new(longer.clone(), 1 << 40, 1));
+            if lags {
+                // A term that only its own records have: the voters lack even the record of it.
+                net.start(lead);
+                while net.electors[&lead].in_office().is_none() {
+                    net.pass(Micros::from_millis(1));
+                }
+                net.letters.clear();
+            }
+            net.start(lead);
+            net.pass(Micros::from_millis(millis));
+            net.cut.push(lead);
+            net.pass(Micros::from_secs(3));
+            assert_ne!(net.lead(), lead, "{lags} {millis}");
+        }
+    }
 }
