@@ -153,11 +153,11 @@ impl Lead {
         match self.mandates.get(replica) {
             None => true,
             Some(_) if self.is_outgoing(replica, token) => false,
-            Some(m) if self.ready => m.spec.partition == PartitionPolicy::Autonomous,
+            Some(m) if self.ready => !self.needs_lease(m, token),
             // Any other copy that has replaced it is later still, and takes its place in turn.
             Some(_) if self.earlier_than(replica, token).is_some() => true,
             Some(m) => {
-                let dead = m.spec.partition == PartitionPolicy::Fence && self.was_waited_out(node, token);
+                let dead = self.was_waited_out(node, token) && self.needs_lease(m, token);
                 !dead && !self.is_owed(node, replica, token)
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use codeco_protocol::ids::{NodeId, ReplicaId};
-use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::messages::{Held, HeldPhase, RunPhase};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
@@ -21,6 +21,19 @@ impl Mandate {
 }
 
 impl Lead {
+    pub(super) fn note_fenced(&mut self, node: NodeId, held: &[Held]) {
+        let fenced = held.iter().filter(|copy| copy.spec.partition == PartitionPolicy::Fence);
+        if let Some(member) = self.members.get_mut(&node) {
+            member.fenced = fenced.map(|copy| copy.brief.token).collect();
+        }
+    }
+
+    /// The replica is `fence` now, or was when that copy was started.
+    pub(super) fn needs_lease(&self, m: &Mandate, token: Token) -> bool {
+        m.spec.partition == PartitionPolicy::Fence
+            || self.members.values().any(|member| member.fenced.contains(&token))
+    }
+
     /// A node lists that copy as promised and not started: it was placed as `fence`, whatever the policy is now.
     pub(super) fn waits_for_a_lease(&self, replica: &ReplicaId, token: Token) -> bool {
         let mut listed = self.members.values().filter_map(|member| member.held.get(replica));

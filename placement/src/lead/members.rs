@@ -103,6 +103,7 @@ impl Lead {
         let incarnation = facts.incarnation;
         let briefs = held.iter().map(|h| h.brief.clone()).collect();
         self.hear(now, from, Some(facts), briefs, told, out);
+        self.note_fenced(from, &held);
         self.close_what_a_report_disproves(from, &held, now, out);
         for copy in held {
             self.adopt_unknown(now, from, incarnation, copy, out);
@@ -228,7 +229,7 @@ impl Lead {
     /// one that does not goes when the other is ready, so that there is always one.
     pub(super) fn is_to_go(&self, replica: &ReplicaId, token: Token) -> bool {
         self.mandates.get(replica).is_none_or(|m| {
-            m.spec.partition == PartitionPolicy::Fence
+            self.needs_lease(m, token)
                 || m.recalled
                 || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.run))
                 || (m.epoch, m.mandate) != (token.epoch, token.mandate)

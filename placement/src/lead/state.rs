@@ -6,7 +6,7 @@ use codeco_protocol::demands::{PlaceRules, Priority};
 use codeco_protocol::ids::{Incarnation, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::{AppContext, HeldBrief, NodeFacts, Replace, RunPhase, Told};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::{Epoch, MandateId, Term};
+use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 
@@ -30,6 +30,8 @@ pub struct Member {
     pub reported: Option<Incarnation>,
     /// Its copies when it was last heard.
     pub held: BTreeMap<ReplicaId, HeldBrief>,
+    /// The copies of its last report that were started as `fence`, whatever their policy is by now.
+    pub(super) fenced: BTreeSet<Token>,
     /// Its free room when it last refused, until it speaks of itself again.
     pub refused_with: Option<Resources>,
     /// Its lease was waited out and it has not answered since.
@@ -143,6 +145,7 @@ impl Member {
             lease: LeadLease::assumed(now),
             reported: None,
             held: BTreeMap::new(),
+            fenced: BTreeSet::new(),
             refused_with: None,
             lost: false,
             lost_since: None,

@@ -93,3 +93,19 @@ fn cloned_site_waits_out_its_original_from_the_first_word_of_the_home() {
     assert!(!goes_elsewhere(&sent), "the original may still have a lease: {sent:?}");
     assert!(goes_elsewhere(&play.passes(Micros::from_secs(1), N1, &[])), "later offers add no wait");
 }
+
+#[test]
+fn fenced_copy_of_a_lost_node_is_not_taken_back_after_a_change_to_autonomous() {
+    let mut play = Play::with_nodes();
+    let (_, earlier) = play.placed(PartitionPolicy::Fence);
+    let (_, later) = reserve(&play.passes(Micros::from_secs(4), N2, &[])).expect("N1 was waited out");
+    play.hear(N2, M::Reserved { replica: replica(), token: later });
+    play.hear(N2, M::Committed { replica: replica(), token: later });
+    play.offered(1, 2, PartitionPolicy::Autonomous);
+    play.closed(N2, later, ClosedReason::Stopped);
+    let mut held = copy(earlier, HeldPhase::Committed);
+    held[0].brief.run = RunPhase::Waiting;
+    let sent = play.reports(N1, 900, held);
+    assert!(any(&sent, |m| matches!(m, M::Close { token, .. } if *token == earlier)), "{sent:?}");
+    assert_ne!(play.stage().placement().map(|p| p.token), Some(earlier), "a later token has been in use");
+}
