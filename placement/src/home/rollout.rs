@@ -154,6 +154,10 @@ impl Home {
             (Some(_), Some(_)) if self.is_misplaced(app, &(replica.service.clone(), replica.index), held) => {
                 nothing
             }
+            // The copy that the change has brought is only waited for: a permission for it would outlast its pick.
+            (Some((reached, ..)), Some(pick)) if *reached >= pick.generation && !self.is_leaving(held) => {
+                nothing
+            }
             (Some((_, _, token)), Some(pick)) if pick.generation == service.spec.generation => {
                 let replace = if pick.stop_first { Replace::StopFirst } else { Replace::Overlap };
                 (replace, Some(*token))

@@ -164,6 +164,16 @@ impl Play {
     }
 
     fn accepted(&mut self, lead: MemberId, index: u32, generation: u64) -> Vec<(MemberId, M)> {
+        self.accepted_as(lead, index, generation, RunPhase::Ready)
+    }
+
+    fn accepted_as(
+        &mut self,
+        lead: MemberId,
+        index: u32,
+        generation: u64,
+        run: RunPhase,
+    ) -> Vec<(MemberId, M)> {
         let (term, mandate) = (term(self.terms[&lead], lead), MandateId(1));
         let token = Token { term, mandate, attempt: Attempt(1), ..Token::default() };
         let node = NodeName::new("n").unwrap();
@@ -176,7 +186,7 @@ impl Play {
                 generation,
                 node,
                 token,
-                run: RunPhase::Ready,
+                run,
                 leaving: Leaving::No,
                 number: 0,
                 uplink: Default::default(),
@@ -347,6 +357,21 @@ fn home_scaling_down_recalls_the_highest_and_keeps_the_rest() {
     let sent = play.apply(app(1, 100));
     assert_eq!(recalls(&sent), [1, 2]);
     assert!(offers(&sent).is_empty(), "the copy that stays has not changed: {sent:?}");
+}
+
+#[test]
+fn home_allows_no_stop_of_the_copy_that_a_change_has_brought() {
+    let mut play = Play::placed(2);
+    play.apply(app(2, 200));
+    let lead = play.holder(0);
+    play.accepted_as(lead, 0, 2, RunPhase::Starting);
+    // A permission that is under way when the copy gets ready would be used beside that of the next replica.
+    let sent = play.waits(Micros::from_secs(2));
+    let permissions = sent.iter().filter_map(|(_, message)| match message {
+        M::Offer { replica, replace, .. } if replica.index == 0 => Some(*replace),
+        _ => None,
+    });
+    assert_eq!(permissions.collect::<Vec<_>>(), [Replace::Keep]);
 }
 
 #[test]
