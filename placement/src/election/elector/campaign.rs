@@ -154,9 +154,9 @@ impl Elector {
         self.incoming = None;
         self.nonces = self.nonces.wrapping_add(1 << 20);
         let mut reign = Reign::candidate(now, self.me(), term, electorate, self.nonces, &lease);
-        reign.stood_with = self.ballot.last();
         if let recorded @ 1.. = self.lead.recorded_lease().0 / VOTES_PER_LEASE {
             reign.first_lease = Micros(recorded).min(lease.duration);
+            reign.stood_with = Some(self.ballot.last());
         }
         self.standing = Standing::Reigning(Box::new(reign));
         self.ask_all(now, out);

@@ -41,12 +41,10 @@ pub(super) struct Reign {
     give_up: BootTime,
     pub(super) next_tend: BootTime,
     next_send: BootTime,
-    /// The span for which a voter binds itself at least while its records do not name this lead's lease.
+    /// The span for which a voter binds itself at least while it lacks this term's records, and so this lead's lease.
     pub(super) first_lease: Micros,
-    /// The end of the records with which it stood: these name `first_lease`.
-    pub(super) stood_with: Position,
-    /// The record of this term from which on they name this lead's lease.
-    lease_named_at: u64,
+    /// The end of the records with which it stood, if these name `first_lease`.
+    pub(super) stood_with: Option<Position>,
 }
 
 impl Reign {
@@ -71,8 +69,7 @@ impl Reign {
             next_tend: now,
             next_send: now,
             first_lease: lease.duration,
-            stood_with: Position::default(),
-            lease_named_at: 0,
+            stood_with: None,
         }
     }
 
@@ -168,13 +165,14 @@ impl Elector {
         if reign.office.term() != term {
             return;
         }
-        let knows_lease = last.term == term && last.sequence >= reign.lease_named_at;
+        // The first snapshot of a term has the record of its lease.
+        let knows_lease = last.term == term;
         let is_new =
             reign.office.granted(voter, nonce, if knows_lease { duration } else { reign.first_lease });
         if let Some(follower) = reign.followers.get_mut(&voter.member)
             && is_new
             && follower.life == Some(voter.incarnation)
-            && (last.term == term || last == reign.stood_with)
+            && (knows_lease || Some(last) == reign.stood_with)
         {
             follower.bound_until = reign.office.granted_until(voter);
         }
@@ -201,11 +199,6 @@ impl Elector {
         let was_warm = std::mem::replace(&mut self.warm, true);
         let input = if was_warm { LeadInput::TakeOffice(term) } else { LeadInput::TakeOfficeCold(term) };
         self.feed_lead(now, vec![input], out);
-        if let Standing::Reigning(reign) = &mut self.standing
-            && reign.first_lease < self.config.lease.duration
-        {
-            reign.lease_named_at = reign.office.last().sequence;
-        }
     }
 
     /// Whether the lead has looked at the time a moment ago.

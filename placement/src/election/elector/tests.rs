@@ -388,20 +388,36 @@ fn voter_whose_letters_overtake_each_other_has_all_records_once_the_first_is_the
     assert!(net.electors[&voter].early.is_empty());
 }
 
+fn lengthen_lease(net: &mut Net, member: MemberId) {
+    let lease = LeaseConfig::default().at_least(Micros::from_secs(6));
+    let lead = LeadConfig { lease, ..net.config[&member].lead.clone() };
+    net.config.insert(member, ElectorConfig::new(lead, 1 << 40, 1));
+}
+
+#[test]
+fn first_lead_with_a_longer_lease_than_its_voters_is_alone_whenever_it_is_cut_off() {
+    for millis in (0..20).step_by(2) {
+        let mut net = Net::of(&three(), &[]);
+        net.electors.values_mut().for_each(|elector| elector.not_before = net.now + Micros::from_millis(100));
+        lengthen_lease(&mut net, id(1));
+        net.start(id(1));
+        net.pass(Micros::from_millis(millis));
+        net.cut.push(id(1));
+        net.pass(Micros::from_secs(3));
+        assert_ne!(net.lead(), id(1), "{millis}");
+    }
+}
+
 /// The cut comes at every moment of the election, so also before, and while, the voters get the longer lease's record.
 #[test]
 fn lead_with_a_longer_lease_than_its_voters_know_of_is_alone_whenever_it_is_cut_off() {
     let mut net = Net::of(&three(), &[]);
     net.pass(Micros::from_secs(3));
     let lead = net.lead();
-    let longer = LeadConfig {
-        lease: LeaseConfig::default().at_least(Micros::from_secs(6)),
-        ..net.config[&lead].lead.clone()
-    };
     for lags in [false, true] {
         for millis in (0..20).step_by(2) {
             let mut net = net.clone();
-            net.config.insert(lead, ElectorConfig::new(longer.clone(), 1 << 40, 1));
+            lengthen_lease(&mut net, lead);
             if lags {
                 // A term that only its own records have: the voters lack even the record of it.
                 net.start(lead);
