@@ -12,6 +12,8 @@ pub enum Rule {
     ColdStartAsks,
     /// `lead/in_force.rs`: a lead waits for the longest lease that may be out.
     LongestLeaseCounts,
+    /// `election/elector/mod.rs`: a vote binds for as long as its lead counts on it.
+    LongestVoteCounts,
     /// `lead/in_force.rs`: a copy that was started without a lease is not waited out.
     PolicyOfTheCopyCounts,
     /// `lead/names.rs`: a cluster has one replica of a name.

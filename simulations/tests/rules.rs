@@ -34,8 +34,8 @@ fn shortened_lease_runs_twice_unless_the_longest_counts() {
 }
 
 #[test]
-fn shortened_lease_makes_two_leads_unless_the_longest_counts() {
-    is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::OneLead);
+fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
+    is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead);
 }
 
 #[test]

@@ -44,12 +44,13 @@ impl Lead {
 
     /// The longest lease that a node may hold, as the records say; zero if no lead has written it down.
     pub(crate) fn recorded_lease(&self) -> Micros {
-        if Rule::LongestLeaseCounts.holds() { self.longest_lease.duration } else { Micros(0) }
+        self.longest_lease.duration
     }
 
     /// This lead's lease, or a predecessor's while that is longer and may be out.
     pub(super) fn lease_in_force(&self) -> LeaseConfig {
-        self.config.lease.at_least(self.recorded_lease())
+        let lease = self.config.lease;
+        if Rule::LongestLeaseCounts.holds() { lease.at_least(self.recorded_lease()) } else { lease }
     }
 
     /// Writes this lead's lease down: a longer one before its first grant, a shorter one when the longer ones have ended.

@@ -27,6 +27,7 @@ use super::voter::Ballot;
 use crate::advice::Advice;
 use crate::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
 use crate::lease::LeaseConfig;
+use crate::rules::Rule;
 
 use campaign::Canvass;
 use copies::Incoming;
@@ -74,7 +75,8 @@ impl ElectorConfig {
 
 /// A vote binds for as long as the lead counts on it, also where that has a longer lease than this member.
 fn binding(config: &ElectorConfig, lead: &Lead) -> LeaseConfig {
-    config.lease.at_least(Micros(lead.recorded_lease().0 / VOTES_PER_LEASE))
+    let recorded = Micros(lead.recorded_lease().0 / VOTES_PER_LEASE);
+    if Rule::LongestVoteCounts.holds() { config.lease.at_least(recorded) } else { config.lease }
 }
 
 /// What an elector is told.
