@@ -18,6 +18,8 @@ pub const EXTENT_MAX_US: u32 = 10_000_000;
 pub const ERROR_MAX_PERMILLE: u16 = 2_000;
 /// A point with a larger error says nothing: nothing is estimated from it.
 pub const ERROR_USABLE_PERMILLE: u16 = 1_000;
+/// Points are no finer than this: a member does not publish a smaller move.
+pub const RESOLUTION: Micros = Micros(1_000);
 
 /// A member's point, as it says itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -26,7 +28,7 @@ pub struct Coordinate {
     pub position: [i32; DIMENSIONS],
     /// Height above the plane, in microseconds: what every path to this member costs.
     pub height: u32,
-    /// How far estimates from this point are off, as a share of the round trip, in thousandths.
+    /// How far estimates from this point are off, in thousandths of the round trip, or of [`RESOLUTION`] if that is longer.
     pub error_permille: u16,
 }
 
@@ -68,7 +70,8 @@ impl Coordinate {
         // Bounded by the extents above: at most some ten seconds.
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
         let round_trip = Micros(distance.round() as u64);
-        Some(Estimate { round_trip, error_permille })
+        let share = u64::from(error_permille) * round_trip.max(RESOLUTION).0 / round_trip.0.max(1);
+        Some(Estimate { round_trip, error_permille: u16::try_from(share).unwrap_or(u16::MAX) })
     }
 }
 
@@ -86,6 +89,16 @@ mod tests {
         let estimate = HERE.estimate(&there).unwrap();
         assert_eq!(estimate, Estimate { round_trip: Micros(6_000), error_permille: 200 });
         assert_eq!(there.estimate(&HERE), Some(estimate), "it is the same both ways");
+    }
+
+    #[test]
+    fn error_of_an_estimate_below_the_resolution_is_a_larger_share_of_it() {
+        assert_eq!(HERE.estimate(&HERE), Some(Estimate { round_trip: Micros(200), error_permille: 250 }));
+        let origin = Coordinate { height: 0, ..HERE };
+        assert_eq!(
+            origin.estimate(&origin),
+            Some(Estimate { round_trip: Micros(0), error_permille: 50_000 })
+        );
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub mod vivaldi;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::coordinate::{Coordinate, ERROR_USABLE_PERMILLE};
+use codeco_protocol::coordinate::{Coordinate, ERROR_USABLE_PERMILLE, RESOLUTION};
 use codeco_protocol::gossip::Liveness;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::transport::PathSample;
@@ -218,7 +218,7 @@ impl Netma {
             self.links.values().filter_map(Link::least).map(|least| least.0).collect();
         round_trips.sort_unstable();
         let median = round_trips.get(round_trips.len() / 2).copied().unwrap_or(0);
-        (Micros(median).as_f64() * CHANGE_SHARE).max(CHANGE_MIN.as_f64())
+        (Micros(median).as_f64() * CHANGE_SHARE).max(RESOLUTION.as_f64())
     }
 
     /// All links, by member.

@@ -164,3 +164,38 @@ fn point_that_stays_unsure_is_probed_for_more_often_but_not_for_ever() {
     let later: usize = sent[1_000..].iter().sum();
     assert_eq!(later, 50, "what has not helped by then does not help: {later}");
 }
+
+/// The points that a hub and two clusters of two have told after five minutes. Round trips are 80 to 200 µs, but up to 16 ms
+/// longer nine times in ten during the first seconds.
+fn points_after_a_busy_start(seed: u64) -> Vec<Option<Coordinate>> {
+    const PAIRS: [(usize, usize); 7] = [(0, 1), (0, 2), (0, 3), (0, 4), (1, 2), (3, 4), (1, 3)];
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let mut members: Vec<Netma> = (0..5).map(|_| Netma::new(rng.u64(..), BootTime(0))).collect();
+    let mut points = vec![None; members.len()];
+    for second in 0..300 {
+        for (at, netma) in members.iter_mut().enumerate() {
+            let mut all = BTreeMap::new();
+            for other in PAIRS.iter().filter(|(a, b)| at == *a || at == *b).map(|(a, b)| a + b - at) {
+                let late = if second < 10 && rng.u8(..10) != 0 { rng.u64(..16_000) } else { 0 };
+                let echo = Micros(rng.u64(80..200) + late);
+                // No acknowledgements: only the handshake and the probes measure.
+                let path = PathSample { smoothed: Duration::from_micros(echo.0), ..path(0, 0) };
+                let seen =
+                    Seen { point: points[other], echo: Some(echo), ..seen(Some(path), Liveness::Alive) };
+                all.insert(MemberId(other as u128), seen);
+            }
+            points[at] = netma.look(BootTime(second * SECOND.0), &all).coordinate.or(points[at]);
+        }
+    }
+    points
+}
+
+#[test]
+fn members_of_a_fast_network_that_were_busy_at_their_start_come_to_be_estimated() {
+    for seed in 0..20 {
+        let points = points_after_a_busy_start(seed);
+        let estimate = points[2].zip(points[4]).and_then(|(here, there)| here.estimate(&there));
+        let is_near = estimate.is_some_and(|estimate| estimate.round_trip < Micros::from_millis(3));
+        assert!(is_near, "seed {seed}: {estimate:?} from {points:?}");
+    }
+}

@@ -11,7 +11,7 @@
 //! (`ERROR_TRUSTED`); and each member is asked once a round, by the clock of the one who asks. So it takes half of
 //! somebody's neighbours to mislead it.
 
-use codeco_protocol::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX_PERMILLE, EXTENT_MAX_US};
+use codeco_protocol::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX_PERMILLE, EXTENT_MAX_US, RESOLUTION};
 use codeco_protocol::units::Micros;
 
 /// How far a step goes, as a share of the misfit (c_c of the paper).
@@ -148,7 +148,9 @@ impl Vivaldi {
             plane = norm(&apart).max(f64::MIN_POSITIVE);
         }
         let weight = self.error / (self.error + their_error);
-        let misfit = (distance - measured).abs() / measured;
+        // The other point may be stale by up to the resolution. As a share of a shorter round trip, that alone would keep
+        // this one unusable for good.
+        let misfit = (distance - measured).abs() / measured.max(RESOLUTION.as_f64());
         let share = ERROR_STEP * weight;
         self.error = (misfit * share + self.error * (1.0 - share)).clamp(0.001, ERROR_FIRST);
         let force = STEP * weight * (measured - distance).clamp(-FORCE_MAX_US, FORCE_MAX_US);
