@@ -19,8 +19,8 @@ const DEFINITIONS: &str = concat!(
     "---\n",
     include_str!("../../../deploy/crds/edgeclusters.yaml")
 );
-/// How long an API server may take until it answers, also where several start on two cores.
-const READY_DEADLINE: Duration = Duration::from_secs(60);
+/// How long an API server may take until it answers: over a minute where several start on two busy cores.
+const READY_DEADLINE: Duration = Duration::from_secs(180);
 /// Time between two questions whether it does. Each starts kubectl, which takes the processor from the server.
 const LOOK: Duration = Duration::from_millis(400);
 /// What a kubelet takes.
