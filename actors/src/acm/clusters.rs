@@ -24,7 +24,9 @@ pub trait Reach {
 
 impl Reach for Commons {
     fn has_session(&self, other: &Identity) -> bool {
-        self.sessions.is_up(other)
+        // The connection of a revoked member is closed up to a second later. A lead that counted until then would have its
+        // cluster recorded as founded again, right after `cluster lost`.
+        self.sessions.is_up(other) && !self.transport.trust().is_member_revoked(other.id)
     }
 
     fn liveness(&self, other: MemberId) -> Option<Liveness> {

@@ -160,6 +160,9 @@ fn only_machine_of_a_site_is_replaced_only_after_its_loss_is_declared() {
     let founding = ["token", "create", "--cluster", "edge-1", "--founds"];
     never("a second founder", drill.fleet.codeco(&founding).ok());
     drill.follow("Replace the only machine of a site", 0).unwrap();
+    // The loss stands when the hub closes the connection of the old machine, which had not timed out yet.
+    drill.event("TrustChanged");
+    drill.say(&founding.join(" "));
     install(&mut drill, command);
     drill.ready("db", 2);
 
