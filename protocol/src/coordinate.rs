@@ -28,7 +28,7 @@ pub struct Coordinate {
     pub position: [i32; DIMENSIONS],
     /// Height above the plane, in microseconds: what every path to this member costs.
     pub height: u32,
-    /// How far estimates from this point are off, in thousandths of the round trip, or of [`RESOLUTION`] if that is longer.
+    /// Error of estimates from this point, in thousandths of the round trip, or of [`RESOLUTION`] if that is longer.
     pub error_permille: u16,
 }
 

@@ -19,7 +19,7 @@ const DEFINITIONS: &str = concat!(
     "---\n",
     include_str!("../../../deploy/crds/edgeclusters.yaml")
 );
-/// How long an API server may take until it answers: over a minute where several start on two busy cores.
+/// Deadline of an API server's start: it takes over a minute where several start on two busy cores.
 const READY_DEADLINE: Duration = Duration::from_secs(180);
 /// Time between two questions whether it does. Each starts kubectl, which takes the processor from the server.
 const LOOK: Duration = Duration::from_millis(400);
