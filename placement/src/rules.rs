@@ -24,6 +24,8 @@ pub enum Rule {
     HomeAsksKeepers,
     /// `home/strays.rs`: a home learns from leads of mandates that its journal lacks.
     HomeHearsLeads,
+    /// `home/roll_call.rs`: a home that starts hears every cluster before it gives a mandate.
+    HomeCallsTheRoll,
 }
 
 #[cfg(debug_assertions)]

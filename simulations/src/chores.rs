@@ -31,7 +31,7 @@ pub enum Chore {
     SiteSnapshot,
     /// Once the fleet is at rest, the home goes back to a backup.
     HomeBackup,
-    /// The same, and its keeper is gone.
+    /// The same, its keeper is gone, and one site is late.
     HomeBackupAlone,
     /// Once the fleet is at rest, all applications are given to a second home that has not heard of the first.
     SecondHome,
@@ -192,7 +192,7 @@ impl World {
         Ok(())
     }
 
-    fn nodes_of(&self, cluster: usize) -> Vec<usize> {
+    pub(crate) fn nodes_of(&self, cluster: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster).collect()
     }
 

@@ -12,6 +12,8 @@ use crate::world::World;
 
 /// Span for which two homes of one name do not hear each other.
 const DEAF_FOR: u64 = 5_000_000;
+/// Longest delay of a site after a restore: beyond the home's wait for keepers, within its roll call.
+const LATE_BY_MAX: u64 = 20_000_000;
 
 #[derive(Debug)]
 pub(crate) struct Peer {
@@ -111,8 +113,21 @@ impl World {
         self.chores.home_is_alone = self.peer.take_if(|_| kind == Chore::HomeBackupAlone).is_some();
         if self.chores.home_is_alone {
             self.oracle.take_budgets_from(&self.home.disk);
+            self.delay_a_site();
         }
         Ok(true)
+    }
+
+    /// One of the sites that the backup knows finds its home again later than the others.
+    fn delay_a_site(&mut self) {
+        let restored = Home::recover(self.home.config.clone(), &self.home.disk);
+        let cluster = self.nodes[self.rng.usize(..self.nodes.len())].cluster;
+        let span = self.rng.u64(..LATE_BY_MAX);
+        let nodes = self.nodes_of(cluster);
+        if restored.is_founded(&self.electors[nodes[0]].config.lead.cluster) {
+            self.log.line(self.now, format_args!("cluster {cluster} is late by {span} µs"));
+            nodes.into_iter().for_each(|node| self.cut_both_ways(node, self.home_machine(), span));
+        }
     }
 
     /// The later home has given way, and the first one has just what it had accepted.

@@ -84,7 +84,7 @@ impl World {
         machines.insert(id, nodes.len());
         let clocks = (0..=nodes.len()).map(|_| Clock::boot(0, &mut rng)).collect();
         let home = HomeHost {
-            config: HomeConfig::new(id, rng.u64(..)),
+            config: HomeConfig { remembers_clusters: true, ..HomeConfig::new(id, rng.u64(..)) },
             home: None,
             disk: Vec::new(),
             life: 0,

@@ -62,3 +62,8 @@ fn restored_home_brings_back_the_deleted_unless_it_asks_its_keepers() {
 fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
     is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single);
 }
+
+#[test]
+fn restored_home_runs_twice_beside_a_site_that_is_late_unless_it_calls_the_roll() {
+    is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single);
+}

@@ -85,17 +85,22 @@ impl Home {
 
     fn ask_for(&mut self, now: BootTime, uid: AppUid, out: &mut Vec<HomeOutput>) {
         let request = self.next_request;
-        let bidders = self.sample_bidders(request);
-        let (bid_wait, bidders_none) = (self.config.bid_wait, bidders.is_empty());
         let known = self.clusters.len();
         let Some(app) = self.apps.get(&uid) else { return };
-        let (wanted, early): (Vec<(ServiceName, u32)>, Vec<_>) =
-            self.due(app, now).cloned().partition(|key| app.awaits(&key.0).is_none());
-        let early: Vec<_> = early
-            .into_iter()
-            .filter_map(|key| Some((app.awaits(&key.0)?.clone(), key)))
-            .map(|(leader, key)| (key, format!("waits for {leader}, which it follows, to have a node")))
-            .collect();
+        let (mut wanted, mut early) = (Vec::new(), Vec::new());
+        for key in self.due(app, now) {
+            match self.too_early(now, app, key) {
+                Some(why) => early.push((key.clone(), why)),
+                None => wanted.push(key.clone()),
+            }
+        }
+        let asks_all = wanted.iter().any(|key| app.asks_all(now, key));
+        let bidders = if asks_all {
+            self.clusters.values().filter(|facts| facts.reachable).cloned().collect()
+        } else {
+            self.sample_bidders(request)
+        };
+        let (bid_wait, bidders_none) = (self.config.bid_wait, bidders.is_empty());
         let Some(app) = self.apps.get_mut(&uid) else { return };
         for (key, why) in early {
             if let Some(replica) = app.replicas.get_mut(&key) {
@@ -126,10 +131,23 @@ impl Home {
             Some(Bidding { request, asked, answers: BTreeMap::new(), wanted, until: now + bid_wait });
         let Some(app) = self.apps.get(&uid) else { return };
         for facts in bidders {
-            let demands = self.demands_of(app, uid, &keys, &facts);
+            let demands = if asks_all {
+                self.call(app, uid, &keys, &facts, out)
+            } else {
+                self.demands_of(app, uid, &keys, &facts)
+            };
             let context = app.spec.context.clone();
             let message = ControlMessage::BidRequest { request, context, demands };
             out.push(HomeOutput::Send { to: facts.lead, message });
+        }
+    }
+
+    /// The reason for which no bids are asked for a replica yet.
+    fn too_early(&self, now: BootTime, app: &App, key: &(ServiceName, u32)) -> Option<String> {
+        let is_reachable = |name: &ClusterName| self.clusters.get(name).is_some_and(|facts| facts.reachable);
+        match app.awaits(&key.0) {
+            Some(leader) => Some(format!("waits for {leader}, which it follows, to have a node")),
+            None => self.awaits_cluster(now, app, key, is_reachable),
         }
     }
 
@@ -224,12 +242,15 @@ impl Home {
         let ranking = score::rank(&sites, &demand.resources, &[], weighing(app));
         let chosen = ranking.best().map(|best| best.name.clone());
         let decision = self.decision(app, &demand.replica, ranking, chosen.clone());
+        let ends_roll_call =
+            app.asks_all(now, key) && self.veto(now, app, &demand.replica, bidding).is_none();
         match chosen {
             Some(_) => self.settle_uplinks(key, uid),
             None => self.ask_for_uplinks(key, uid),
         }
         let Some(app) = self.apps.get_mut(&uid) else { return };
         let Some(entry) = app.replicas.get_mut(key) else { return };
+        entry.called |= ends_roll_call;
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
             let found = obstacles(&decision.ranking, &demand.replica, bidding);
             let reason = feasibility::sentence(&demand.resources, &found);
@@ -260,6 +281,13 @@ impl Home {
         self.record(HomeRecord::Mandated { replica: demand.replica, mandate, cluster }, out);
     }
 
+    /// A reason against every cluster in this round.
+    fn veto(&self, now: BootTime, app: &App, replica: &ReplicaId, bidding: &Bidding) -> Option<String> {
+        let key = (replica.service.clone(), replica.index);
+        let has_answered = |name: &ClusterName| bidding.is_plan() || bidding.answers.contains_key(name);
+        app.veto(now, replica, bidding).or_else(|| self.awaits_cluster(now, app, &key, has_answered))
+    }
+
     pub(super) fn sites(
         &self,
         now: BootTime,
@@ -271,7 +299,7 @@ impl Home {
     ) -> Vec<Site> {
         let declined = app.replicas.get(key).map(|r| &r.declined);
         let together = app.together(&key.0, bidding);
-        let veto = app.veto(now, replica, bidding);
+        let veto = self.veto(now, app, replica, bidding);
         self.clusters
             .values()
             .map(|facts| {

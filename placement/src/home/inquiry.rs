@@ -2,7 +2,7 @@
 //!
 //! So a home that starts asks the keepers of each application for their copies, takes one that has come further, and offers
 //! nothing before. It also asks for applications that others keep in its name and that it does not know. Keepers that stay
-//! silent are not waited for long, because a home must decide on without them; then leads are the last to know (`strays`).
+//! silent are not waited for long, because a home must decide on without them; then leads are the last to know (`roll_call`).
 
 use std::collections::BTreeSet;
 
@@ -69,6 +69,7 @@ impl Home {
         let is_due = now >= self.asks_at;
         let mut questions = Vec::new();
         for (uid, app) in &mut self.apps {
+            app.roll_call_since = app.roll_call_since.or(connected.then_some(now));
             let Some(inquiry) = &mut app.inquiry else { continue };
             inquiry.until = inquiry.until.or(connected.then_some(now + INQUIRY_MAX));
             if inquiry.until.is_some_and(|until| now >= until) {

@@ -15,6 +15,7 @@ mod mandates;
 mod names;
 mod plan;
 mod record;
+mod roll_call;
 mod rollout;
 mod strays;
 mod take_over;
@@ -308,6 +309,8 @@ pub struct HomeReplica {
     declined: BTreeMap<ClusterName, (BootTime, String)>,
     /// What a copy has left for the next one, and the mandate it came back with.
     left: Option<(MandateId, Checkpoint)>,
+    /// Its roll call is over: no cluster has a mandate that the journal lacks.
+    called: bool,
 }
 
 impl HomeReplica {
@@ -362,6 +365,8 @@ pub struct App {
     inquiry: Option<inquiry::Inquiry>,
     /// It comes from a journal or a copy, which may lack mandates.
     inherited: bool,
+    /// First moment in which a cluster could be asked about it.
+    roll_call_since: Option<BootTime>,
     /// An operator has made this its home.
     taken_over: bool,
     /// Another application of its name, and since when that is heard of.

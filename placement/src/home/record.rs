@@ -494,6 +494,7 @@ impl App {
             given_to: std::collections::BTreeSet::new(),
             inquiry: None,
             inherited: false,
+            roll_call_since: None,
             taken_over: false,
             rival: None,
             name_refused: None,

@@ -500,6 +500,7 @@ mod contact;
 mod copies;
 mod handover;
 mod plan;
+mod roll_call;
 mod together;
 
 #[test]
