@@ -154,8 +154,11 @@ impl Home {
             (Some(_), Some(_)) if self.is_misplaced(app, &(replica.service.clone(), replica.index), held) => {
                 nothing
             }
-            // The copy that the change has brought is only waited for: a permission for it would outlast its pick.
-            (Some((reached, ..)), Some(pick)) if *reached >= pick.generation && !self.is_leaving(held) => {
+            // The copy that the change has brought is only waited for: a permission for it would outlast its pick. Only its
+            // lead's word counts here: the drain of a cluster can end, and the pick with it, before that lead has heard.
+            (Some((reached, ..)), Some(pick))
+                if *reached >= pick.generation && held.leaving == Leaving::No =>
+            {
                 nothing
             }
             (Some((_, _, token)), Some(pick)) if pick.generation == service.spec.generation => {

@@ -375,6 +375,21 @@ fn home_allows_no_stop_of_the_copy_that_a_change_has_brought() {
 }
 
 #[test]
+fn home_draining_a_cluster_allows_its_lead_no_stop_that_would_outlast_the_drain() {
+    let mut play = Play::placed(1);
+    let mut out = vec![];
+    play.home.drain_cluster(play.now, &cluster(EAST), true, &mut out);
+    let sent = [play.write(out), play.waits(Micros::from_secs(2))].concat();
+    let mut permissions = sent.iter().filter_map(|(_, message)| match message {
+        M::Offer { replace, .. } => Some(*replace),
+        _ => None,
+    });
+    assert_eq!(permissions.next_back(), Some(Replace::Keep));
+    assert!(permissions.all(|replace| replace == Replace::Keep));
+    assert_eq!(recalls(&play.bids(&sent, WEST)), [0], "the copy still leaves");
+}
+
+#[test]
 fn home_given_a_new_specification_changes_one_copy_after_the_other() {
     let mut play = Play::placed(3);
     play.now = play.now + Micros::from_secs(1);
