@@ -152,7 +152,8 @@ impl Lead {
     fn may_take_back(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
         match self.mandates.get(replica) {
             None => true,
-            Some(_) if self.is_outgoing(replica, token) => false,
+            // The copy that is being replaced would be stopped for itself, or for an earlier one that may have ended since.
+            Some(m) if m.outgoing.as_ref().is_some_and(|outgoing| token <= outgoing.placement.token) => false,
             Some(m) if self.ready => !self.needs_lease(m, token),
             // Any other copy that has replaced it is later still, and takes its place in turn.
             Some(_) if self.earlier_than(replica, token).is_some() => true,

@@ -340,14 +340,6 @@ impl Lead {
         }
     }
 
-    /// Whether `token` is a copy that another one is about to replace.
-    pub(super) fn is_outgoing(&self, replica: &ReplicaId, token: Token) -> bool {
-        self.mandates
-            .get(replica)
-            .and_then(|m| m.outgoing.as_ref())
-            .is_some_and(|outgoing| outgoing.placement.token == token)
-    }
-
     /// The node that runs the copy which a replica's next one is to replace.
     pub(super) fn to_be_replaced(&self, replica: &ReplicaId) -> Option<NodeId> {
         self.mandates.get(replica)?.outgoing.as_ref().map(|outgoing| outgoing.placement.node)

@@ -80,6 +80,17 @@ fn copy_whose_planned_node_refuses_stays_and_no_other_node_is_asked() {
 }
 
 #[test]
+fn copy_that_moves_is_not_replaced_by_an_earlier_one_that_a_late_report_names() {
+    let (mut play, old) = serving(PartitionPolicy::Autonomous);
+    let (_, new) = reserve(&transfer(&mut play, old, N2).unwrap()).unwrap();
+    let earlier = Token { attempt: Attempt(old.attempt.0 - 1), ..old };
+    let copy = Held { brief: brief(earlier), spec: spec(1, PartitionPolicy::Autonomous) };
+    let sent = play.reports(N3, 900, vec![copy]);
+    assert!(!any(&sent, |m| matches!(m, M::Close { token, .. } if *token == old)), "{sent:?}");
+    assert!(matches!(play.stage(), Stage::Reserving(p) if p.token == new), "{:?}", play.stage());
+}
+
+#[test]
 fn what_may_run_once_only_and_what_has_changed_since_are_left_alone() {
     let (mut play, old) = serving(PartitionPolicy::Fence);
     assert_eq!(reserve(&transfer(&mut play, old, N2).unwrap()), None, "two must never run");
