@@ -31,6 +31,8 @@ pub struct Office {
     last: u64,
     /// Sequence of the last change of the electorate in this term; zero is the snapshot, which contains it.
     changed_at: u64,
+    /// The voter that the last change of this term has added.
+    newcomer: Option<Voter>,
     first_nonce: u64,
 }
 
@@ -45,6 +47,7 @@ impl Office {
             stored: BTreeMap::new(),
             last: 0,
             changed_at: 0,
+            newcomer: None,
             first_nonce,
         }
     }
@@ -102,10 +105,26 @@ impl Office {
         if self.committed().is_none_or(|committed| committed < self.changed_at) {
             return Err(ChangeError::Unsettled);
         }
-        self.electorate = change(&self.electorate)?;
+        let next = change(&self.electorate)?;
+        Ok(self.put_in_force(next))
+    }
+
+    /// Removes the voter that the last change of this term has added, if it added one.
+    ///
+    /// That change need not be on a majority: the electorate before it was, so every candidate goes by one of these two,
+    /// and their majorities meet.
+    pub fn take_back(&mut self) -> Option<(Voter, Position)> {
+        let newcomer = self.newcomer?;
+        let before = self.electorate.without(newcomer).ok()?;
+        Some((newcomer, self.put_in_force(before)))
+    }
+
+    fn put_in_force(&mut self, next: Electorate) -> Position {
+        self.newcomer = next.voters().map(|(voter, _)| voter).find(|voter| !self.electorate.contains(*voter));
+        self.electorate = next;
         let at = self.append();
         self.changed_at = at.sequence;
-        Ok(at)
+        at
     }
 
     /// Where the last record went.
@@ -196,6 +215,25 @@ mod tests {
         store(&mut office, voter(2), at.sequence);
         assert!(office.change(add(3)).is_ok());
         assert_eq!(office.electorate().version(), 3);
+    }
+
+    #[test]
+    fn office_takes_back_only_its_own_last_addition_and_then_waits_for_a_majority_again() {
+        let mut office = office(3);
+        store(&mut office, voter(1), 0);
+        store(&mut office, voter(2), 0);
+        assert_eq!(office.take_back(), None, "an earlier term has added these");
+        let add = |e: &Electorate| e.with(voter(4), Role::Member);
+        office.change(add).unwrap();
+        let (newcomer, at) = office.take_back().unwrap();
+        assert_eq!((newcomer, at.sequence, office.electorate().size()), (voter(4), 2, 3));
+        assert_eq!(office.take_back(), None, "once");
+        store(&mut office, voter(1), 2);
+        store(&mut office, voter(2), 1);
+        assert_eq!(office.change(add), Err(ChangeError::Unsettled), "voter 2 still goes by four");
+        store(&mut office, voter(2), 2);
+        office.change(|e| e.without(voter(3))).unwrap();
+        assert_eq!(office.take_back(), None, "a removal stays");
     }
 
     #[test]

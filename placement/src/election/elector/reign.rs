@@ -97,6 +97,7 @@ impl Reign {
 impl Elector {
     /// What time brings about for a candidate or a lead.
     pub(super) fn reign(&mut self, now: BootTime, looked: bool, out: &mut Vec<ElectorOutput>) {
+        self.take_back_newcomer(now, out);
         let Standing::Reigning(reign) = &self.standing else { return };
         if !reign.open && reign.give_up <= now {
             self.resign(now, "not elected", out);

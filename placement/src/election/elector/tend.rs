@@ -2,11 +2,11 @@
 //!
 //! One alone is fine, of two both are needed, so there are one, three, or in a large cluster five. A member that is to
 //! vote first gets all records and grants its lease, so that it is of use in the moment it counts; then the electorate
-//! changes by this one voter.
+//! changes by this one voter. If that costs the lead its majority, the change is taken back.
 
 use std::collections::BTreeSet;
 
-use codeco_protocol::election::ElectionMessage;
+use codeco_protocol::election::{ElectionMessage, Position};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::BootTime;
 
@@ -127,13 +127,29 @@ impl Elector {
         }
     }
 
-    fn change_electorate(&mut self, voter: Voter, add: bool, out: &mut Vec<ElectorOutput>) {
+    /// A voter that makes the number even raises the majority. If it dies just then, the others are one without it.
+    pub(super) fn take_back_newcomer(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+        let Standing::Reigning(reign) = &mut self.standing else { return };
+        if reign.office.electorate().size().is_multiple_of(2)
+            && !reign.may_act(now)
+            && let Some((newcomer, at)) = reign.office.take_back()
+        {
+            self.store_change(at, newcomer, false, out);
+        }
+    }
+
+    pub(super) fn change_electorate(&mut self, voter: Voter, add: bool, out: &mut Vec<ElectorOutput>) {
         let Standing::Reigning(reign) = &mut self.standing else { return };
         let step = |electorate: &Electorate| {
             if add { electorate.with(voter, Role::Member) } else { electorate.without(voter) }
         };
         // Not while the change before is on its way: tried again soon.
         let Ok(at) = reign.office.change(step) else { return };
+        self.store_change(at, voter, add, out);
+    }
+
+    fn store_change(&mut self, at: Position, voter: Voter, add: bool, out: &mut Vec<ElectorOutput>) {
+        let Standing::Reigning(reign) = &self.standing else { return };
         let electorate = reign.office.electorate().clone();
         self.electorate = Some(electorate.clone());
         out.push(ElectorOutput::Note(ElectorNote::ElectorateChanged {

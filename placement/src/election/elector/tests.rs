@@ -286,6 +286,28 @@ fn elector_whose_disk_is_lost_answers_for_no_earlier_life() {
 }
 
 #[test]
+fn lead_stays_in_office_when_a_member_dies_as_it_becomes_a_voter() {
+    // The second of a growing cluster, and the one that was to replace a dead voter.
+    for before in [Electorate::of_one(voter(1)), three()] {
+        let mut net = Net::of(&before, &[]);
+        net.pass(Micros::from_secs(3));
+        let lead = net.lead();
+        let term = net.electors[&lead].lead().term();
+        net.cut.extend(net.electors.keys().find(|member| **member != lead));
+        let mut out = Vec::new();
+        net.electors.get_mut(&lead).unwrap().change_electorate(voter(4), true, &mut out);
+        assert!(net.electors[&lead].electorate().unwrap().contains(voter(4)));
+        net.carry(lead, out);
+        net.pass(Micros::from_secs(10));
+        assert_eq!((net.lead(), net.electors[&lead].lead().term()), (lead, term));
+        for member in net.electors.keys().filter(|member| !net.cut.contains(member)) {
+            let written = Written::read(&net.disks[member]).unwrap().electorate.unwrap();
+            assert!(written.voters().eq(before.voters()), "{written:?}");
+        }
+    }
+}
+
+#[test]
 fn elector_journal_and_its_snapshot_stand_for_the_same_state() {
     let mut net = Net::of(&three(), &[]);
     net.pass(Micros::from_secs(3));
