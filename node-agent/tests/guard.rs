@@ -63,7 +63,16 @@ async fn agent_killed_leaves_the_autonomous_replica_and_loses_the_fenced_one_at_
     until("the shell and its children run", || node.processes_of(&replica("autonomous")).len() == 3).await;
 
     let (runtime, _events) = node.connect().await;
-    let listed = runtime.list().await.unwrap();
+    // The guard tells of an end only once it has proven it, a moment after the processes are gone.
+    let listed = within(async {
+        loop {
+            let listed = runtime.list().await.unwrap();
+            if listed.iter().all(|listed| listed.phase != ReplicaPhase::Stopping) {
+                break listed;
+            }
+        }
+    })
+    .await;
     let phases: Vec<_> = listed
         .iter()
         .map(|listed| (listed.workload.replica.service.to_string(), listed.phase.clone()))
