@@ -314,3 +314,82 @@ fn cut(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>> {
     }
     letters
 }
+
+#[cfg(test)]
+mod tests {
+    use std::marker::PhantomData;
+    use std::sync::Mutex;
+
+    use codeco_protocol::ids::{ClusterName, Role};
+    use codeco_protocol::token::Term;
+    use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+    use super::*;
+    use crate::mailbox::{Introspection, Tracked};
+    use crate::supervision::{ChildSpec, Policy, Strategy, Supervisor, SupervisorSpec};
+
+    type Got = Arc<Mutex<Vec<(&'static str, Vec<ControlMessage>)>>>;
+
+    /// Stands in for a core, and notes what is delivered to it.
+    struct Inbox<C>(Got, PhantomData<fn() -> C>);
+
+    impl<C: Core> Actor for Inbox<C> {
+        type Msg = Tracked<CoreMessage<C>>;
+        type State = ();
+        type Arguments = ();
+
+        async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<(), ActorProcessingErr> {
+            Ok(())
+        }
+
+        async fn handle(
+            &self,
+            _: ActorRef<Self::Msg>,
+            message: Self::Msg,
+            (): &mut (),
+        ) -> Result<(), ActorProcessingErr> {
+            if let CoreMessage::Deliver { messages, .. } = message.open() {
+                self.0.lock().unwrap().push((C::NAME, messages));
+            }
+            Ok(())
+        }
+    }
+
+    fn inbox<C: Core>(got: &Got, children: &mut Vec<ChildSpec>) -> ChildRef<CoreMessage<C>> {
+        let got = Arc::clone(got);
+        let make = move || (Inbox::<C>(Arc::clone(&got), PhantomData), ());
+        let (spec, child) = ChildSpec::tracked(C::NAME, Policy::default(), 8, make);
+        children.push(spec);
+        child
+    }
+
+    #[tokio::test]
+    async fn each_message_of_a_letter_goes_to_its_own_core_and_orders_only_from_the_lead() {
+        let cluster = ClusterName::new("east").unwrap();
+        let node = |id| Identity { role: Role::Node(cluster.clone()), id: MemberId(id) };
+        let (got, mut children) = (Got::default(), Vec::new());
+        let post = Post::new(node(1));
+        post.set_lead(MemberId(2));
+        let (ledger, elector) = (inbox(&got, &mut children), inbox(&got, &mut children));
+        let home = inbox(&got, &mut children);
+        post.set_cores(Cores { ledger: Some(ledger), elector: Some(elector), home: Some(home.clone()) });
+        let (events, _kept) = tokio::sync::mpsc::channel(64);
+        let spec =
+            SupervisorSpec { name: "cores".into(), strategy: Strategy::OneForOne, children, events, seed: 1 };
+        let tree = Supervisor::start(spec, &Introspection::default()).await.unwrap();
+        // Children start in their order, and this is the last.
+        home.running().await.unwrap();
+
+        let term = Term::default();
+        let order = ControlMessage::Fence { term };
+        let report = ControlMessage::Stale { highest: term };
+        let news = ControlMessage::LeadIs { term, cluster: cluster.clone() };
+        let letter = vec![news.clone(), order.clone(), report.clone()];
+        let wanted = [(Ledger::NAME, vec![order]), (Elector::NAME, vec![report]), (Home::NAME, vec![news])];
+        post.deliver(&node(2), letter.clone(), true).await;
+        assert_eq!(std::mem::take(&mut *got.lock().unwrap()), wanted);
+        post.deliver(&node(3), letter, true).await;
+        assert_eq!(*got.lock().unwrap(), wanted[1..]);
+        tree.stop().await;
+    }
+}
