@@ -58,7 +58,9 @@ async fn replica_started_runs_with_its_environment_writes_its_log_and_stops() {
     assert_eq!(listed.len(), 1);
     assert_eq!((&listed[0].workload, &listed[0].phase), (&workload, &ReplicaPhase::Running));
     let pid = i32::try_from(listed[0].pid.unwrap()).unwrap();
-    assert_eq!(node.processes(), vec![rustix::process::Pid::from_raw(pid).unwrap()]);
+    let only = [rustix::process::Pid::from_raw(pid).unwrap()];
+    // Processes are found by their environment, which reads as empty in the middle of an `exec`.
+    until("the listed process is the only one", || node.processes() == only).await;
 
     runtime.stop(&replica("web"), token(1)).await.unwrap();
     assert_eq!(node.processes(), vec![], "a proven stop leaves nothing");
