@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::messages::{ControlMessage, CopyAnswer};
-use codeco_protocol::token::Epoch;
+use codeco_protocol::token::{Epoch, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire::{self, Opaque};
 
@@ -35,6 +35,16 @@ impl App {
     pub(super) fn begin_inquiry(&mut self) {
         let asks = !self.given_to.is_empty() && !self.deleting && Rule::HomeAsksKeepers.holds();
         self.inquiry = asks.then(|| Inquiry { awaited: self.given_to.clone(), until: None });
+    }
+
+    /// Counts mandates without an offer as offered: records that end before an offer may be a backup's or a keeper's, and the
+    /// offer made since. Only its cluster can give such a mandate back.
+    pub(super) fn assume_offers(&mut self) {
+        for held in
+            self.replicas.values_mut().flat_map(|replica| replica.mandate.iter_mut().chain(&mut replica.lost))
+        {
+            held.rule.offer(Term::default());
+        }
     }
 
     /// A keeper has dropped its copy under that epoch. An adopter also has copies dropped when it gives way to another.

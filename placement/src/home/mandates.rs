@@ -130,7 +130,7 @@ impl Home {
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
         let bounded = (held_limit, held_grace);
         // The longest of all that the cluster may have heard; a first offer sets it.
-        let longest = match (offered_to, held_limit, limit) {
+        let longest = match (offered_to.filter(|term| *term != Term::default()), held_limit, limit) {
             (None, ..) => limit,
             (Some(_), Some(a), Some(b)) => Some(a.max(b)),
             _ => None,

@@ -447,6 +447,7 @@ impl Home {
             app.kept.revision = home.config.first_revision;
             app.kept.specified = home.config.first_revision;
             app.inherited = true;
+            app.assume_offers();
             app.begin_inquiry();
         }
         home.match_replicas();

@@ -69,17 +69,21 @@ fn replica_that_finds_no_other_cluster_is_not_said_to_run_nowhere() {
 }
 
 #[test]
-fn mandate_that_was_written_down_and_never_offered_does_not_wait_for_its_cluster() {
+fn mandate_whose_records_end_before_its_offer_waits_for_its_cluster_or_an_operator() {
     let mut play = Play::new();
     let asked = play.apply(app(1, 100));
     play.bids(&asked, EAST);
-    // A crash, and only the first records of that step are on disk. The east is gone since.
+    // A backup has only the first records of that step. The east may run the replica, and is silent.
     let upto = play.journal.iter().position(|record| matches!(record, HomeRecord::Mandated { .. })).unwrap();
     let journal = play.journal[..=upto].to_vec();
     let home = Home::recover(HomeConfig::new(HOME, 1), &journal);
     let mut play = Play { home, journal, terms: BTreeMap::from([(WEST, 1)]), ..play };
     play.sees_clusters();
     let asked = play.waits(Micros::from_secs(1));
+    assert_eq!(offers(&play.bids(&asked, WEST)), []);
+    let mut out = vec![];
+    assert_eq!(play.home.cluster_lost(play.now, &cluster(EAST), &mut out), 1);
+    let asked = play.write(out);
     assert_eq!(offers(&play.bids(&asked, WEST)), [(WEST, term(1, WEST), MandateId(2))]);
 }
 
