@@ -138,7 +138,7 @@ impl World {
         let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
         let mut out = Vec::new();
         let was_ready = elector.lead().is_ready();
-        let before = replayed.as_ref().and_then(|input| crate::replay::before_offer(elector, input));
+        let before = replayed.as_ref().and_then(|input| crate::replay::before(elector, now, input));
         elector.handle(now, input, &mut out);
         let lead = elector.lead();
         check_links(lead)?;
@@ -156,9 +156,7 @@ impl World {
         }
         if let Some(input) = replayed.filter(|_| elector.lead().is_ready() == was_ready) {
             self.counts.replays += 1;
-            if let Err(violation) = crate::replay::elector(elector, now, &input, &out) {
-                crate::replay::offer(before.ok_or(violation)?, now, &input)?;
-            }
+            crate::replay::elector_or_after_time(elector, before, now, &input, &out)?;
         }
         if let Some(point) = self.crash_point(out.len()) {
             self.counts.crashes_amid_outputs += 1;

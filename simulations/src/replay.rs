@@ -33,7 +33,7 @@ pub(crate) fn ledger(core: &Ledger, now: BootTime, input: &LedgerInput) -> Resul
 
 /// `led_to`: what the step has led to. Where time has begun a canvass in it, an answer to the last one for the same term
 /// counts in that; it binds nobody.
-pub(crate) fn elector(
+fn elector(
     core: &Elector,
     now: BootTime,
     input: &ElectorInput,
@@ -88,18 +88,29 @@ pub(crate) fn elector(
     })
 }
 
-/// The elector before it hears `input`, if that is an offer: see [`offer`].
-pub(crate) fn before_offer(core: &Elector, input: &ElectorInput) -> Option<Elector> {
-    matches!(input, ElectorInput::Message { message: ControlMessage::Offer { .. }, .. }).then(|| core.clone())
+/// The elector before it hears `input`, if time may give that input more effect within the same step. An offer is a wish,
+/// granted as far as can be at that moment, and a timeout may allow more. A lead without its lease hears nothing, and may get
+/// the lease back by removing a voter.
+pub(crate) fn before(core: &Elector, now: BootTime, input: &ElectorInput) -> Option<Elector> {
+    let is_offer = matches!(input, ElectorInput::Message { message: ControlMessage::Offer { .. }, .. });
+    (is_offer || (core.in_office().is_some() && !core.leads(now))).then(|| core.clone())
 }
 
-/// An offer states a wish, which a lead grants as far as it can at that moment. A timeout at the end of its step may allow
-/// more, and that is no effect of the repetition: here time acts first, then the offer comes twice.
-pub(crate) fn offer(mut before: Elector, now: BootTime, input: &ElectorInput) -> Result<(), Violation> {
-    before.handle(now, ElectorInput::Tick, &mut Vec::new());
-    let mut out = Vec::new();
-    before.handle(now, input.clone(), &mut out);
-    elector(&before, now, input, &out)
+/// As [`elector`]. Where that fails and there is a [`before`], time acts first, and then the message comes twice.
+pub(crate) fn elector_or_after_time(
+    core: &Elector,
+    before: Option<Elector>,
+    now: BootTime,
+    input: &ElectorInput,
+    led_to: &[ElectorOutput],
+) -> Result<(), Violation> {
+    elector(core, now, input, led_to).or_else(|violation| {
+        let mut before = before.ok_or(violation)?;
+        before.handle(now, ElectorInput::Tick, &mut Vec::new());
+        let mut out = Vec::new();
+        before.handle(now, input.clone(), &mut out);
+        elector(&before, now, input, &out)
+    })
 }
 
 /// `timely`: the step has also done what was due by time alone.

@@ -42,6 +42,7 @@ impl World {
         let office = elector.in_office().map(codeco_placement::lead::Lead::term);
         let led = elector.leads(now);
         let was_ready = elector.lead().is_ready();
+        let before = replayed.as_ref().and_then(|input| crate::replay::before(elector, now, input));
         let told = told_of(&inputs);
         for input in &inputs {
             let ElectorInput::Message { message, .. } = input else { continue };
@@ -64,7 +65,7 @@ impl World {
         // One that has just become ready has answered nothing before.
         if let Some(input) = replayed.filter(|_| elector.lead().is_ready() == was_ready) {
             self.counts.replays += 1;
-            crate::replay::elector(elector, now, &input, &out)?;
+            crate::replay::elector_or_after_time(elector, before, now, &input, &out)?;
         }
         let changed = elector.in_office().map(codeco_placement::lead::Lead::term) != office;
         // Whoever begins to act is looked at, so that of two the second is.
