@@ -42,7 +42,7 @@ spec:
         - channelName: reports
           serviceClass: BESTEFFORT
           otherService: {serviceName: dashboard, port: 8080}
-          advancedChannelSettings: {minBandwidth: "50k", maxDelay: "5"}
+          advancedChannelSettings: {minBandwidth: "50k", maxDelay: "5s"}
 
     - serviceName: dashboard
       podspec:

@@ -12,6 +12,21 @@ use crate::units::{BitsPerSecond, Micros, MilliWatts};
 
 /// Label of the region a node or a cluster is in, as in Kubernetes.
 pub const REGION_LABEL: &str = "topology.kubernetes.io/region";
+/// Label of a node with its [`architecture`].
+pub const ARCH_LABEL: &str = "kubernetes.io/arch";
+
+/// An architecture as Kubernetes names it, by Go's `GOARCH` (go.dev/doc/install/source), given that name or Rust's.
+#[must_use]
+pub fn architecture(name: &str) -> &str {
+    match name {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "x86" => "386",
+        "powerpc64" => "ppc64le",
+        "loongarch64" => "loong64",
+        same => same,
+    }
+}
 /// Label of the zone a node is in, as in Kubernetes.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// Most regions a service may name.

@@ -20,6 +20,7 @@ pub mod ids;
 pub mod messages;
 pub mod resources;
 pub mod taints;
+pub mod text;
 pub mod token;
 pub mod transport;
 pub mod units;

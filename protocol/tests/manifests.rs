@@ -1,10 +1,13 @@
 //! Manifests as files: the examples load, broken ones are told apart exactly, and no text makes the reader panic.
 #![allow(clippy::unwrap_used)]
 
+#[path = "manifests/as_saved.rs"]
+mod as_saved;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use codeco_protocol::api::{CodecoApp, PodSpec, Profile, load_manifests};
+use codeco_protocol::api::{CodecoApp, PodSpec, Profile, load_manifests, needs_kubernetes};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 use codeco_protocol::workload::PartitionPolicy;
@@ -91,13 +94,9 @@ fn examples_loaded_resolve_to_their_units() {
 #[test]
 fn example_for_processes_needs_no_cluster_and_no_image() {
     for service in load_one(&example("media-streaming-process.yaml")).spec.services {
-        assert_eq!(service.pod_spec.needs_cluster(), Vec::<String>::new());
+        assert_eq!(needs_kubernetes(&serde_json::to_value(&service.pod_spec).unwrap()), [""; 0]);
         assert_eq!(service.pod_spec.containers[0].command, ["sh", "-c"]);
     }
-    let app = load_one(&app_with(
-        "{containers: [{name: c, image: i, env: [{name: A, valueFrom: {secretKeyRef: {name: s, key: k}}}]}]}",
-    ));
-    assert_eq!(app.spec.services[0].pod_spec.needs_cluster(), ["containers[0].env[0].valueFrom"]);
 }
 
 #[test]
@@ -188,7 +187,7 @@ fn alias_bombs_and_deep_nesting_are_refused_before_they_grow() {
     assert_eq!(load_manifests("a.json", &json).unwrap_err().len(), 1);
     assert!(errors_of(&"# x\n".repeat(2_000_000))[0].contains("at most 4 MiB"));
     assert!(errors_of(&format!("a: {}", "x".repeat(300_000)))[0].contains("at most 256 KiB"));
-    assert!(errors_of(&"a: 1\n---\n".repeat(65))[0].contains("65 documents"));
+    assert!(errors_of(&"a: 1\n---\n".repeat(4_097))[0].contains("4097 documents"));
 }
 
 #[test]

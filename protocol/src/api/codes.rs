@@ -60,6 +60,9 @@ codes! {
     APP_NOT_FOUND = "app-not-found", exit 3: "The hub knows no such application";
         left: "nothing was changed";
         next: "`codeco get apps -A` lists what is known".
+    APP_NOT_READY = "app-not-ready", exit 1: "`--wait` has ended early: a replica has failed for good, or the application was deleted";
+        left: "the manifest stays applied";
+        next: "`codeco describe app/NAME` says why; apply a corrected manifest, or the one before".
     APP_NOT_TAKEN_OVER = "app-not-taken-over", exit 1: "The application's home is alive, or the member asked cannot become its home";
         left: "nothing was changed";
         next: "ask its home; or a hub, once the home is gone".

@@ -1,25 +1,31 @@
-//! Manifests from the text of a file: YAML with any number of documents, or JSON.
+//! Manifests from the text of a file: YAML or JSON, any number of documents, lists of them.
 
 use std::collections::BTreeSet;
 
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::causes::{self, Cause};
 use super::error::ManifestError;
-use super::locate::line_of;
+use super::locate::{line_of, typed_at};
 use super::manifest::CodecoApp;
 use super::read::app::read_app;
-use super::read::{Node, Path, Report};
-use super::tree::{Chunk, TreeError, parse, split};
+use super::read::{Node, Problem, QUOTE_IT, Report};
+use super::tree::{Chunk, TreeError, parse, split, split_json};
 
 /// Most bytes of one file.
 pub const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most documents of one file.
-pub const FILE_DOCUMENTS_MAX: usize = 64;
+/// Most documents of one file, and most items of a list.
+pub const FILE_DOCUMENTS_MAX: usize = 4_096;
 /// Most errors told of one file.
 pub const FILE_ERRORS_MAX: usize = 64;
 
+/// Documents of the largest size that a file may weigh once its aliases are written out.
+const FILE_WEIGHT_MAX: f64 = 64.0;
 /// Most bytes read again to tell the lines of errors; errors after that come without.
 const SEARCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// Reads every application of a file. `file_name` appears in messages, and `.json` at its end says what is in it.
+/// Reads every application of a file. `file_name` appears in messages.
 ///
 /// # Errors
 /// Everything wrong that could be found, in the order of the file. Either all documents are right or none is
@@ -40,14 +46,16 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
         return Err(vec![whole(format!("{} bytes", text.len()), format!("at most {most} MiB"))]);
     }
     let json = is_json(file_name, text);
-    let chunks = if json { vec![Chunk { text, lines_before: 0 }] } else { split(text) };
+    let chunks = if json { split_json(text) } else { split(text) };
     if chunks.len() > FILE_DOCUMENTS_MAX {
         let found = format!("{} documents", chunks.len());
-        return Err(vec![whole(found, format!("at most {FILE_DOCUMENTS_MAX}"))]);
+        return Err(vec![whole(found, format!("at most {FILE_DOCUMENTS_MAX}: split the file"))]);
     }
     let mut file = File {
         name: file_name,
         json,
+        documents: 0,
+        weight: 0.0,
         apps: Vec::new(),
         errors: Vec::new(),
         search_bytes: SEARCH_BYTES_MAX,
@@ -58,26 +66,35 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
             break;
         }
         file.read(*chunk);
+        if file.weight > FILE_WEIGHT_MAX {
+            let found = "too much once aliases are written out".to_owned();
+            return Err(vec![whole(found, "less in one file: split it".to_owned())]);
+        }
     }
-    if file.documents() == 0 {
+    if file.apps.is_empty() && file.errors.is_empty() {
         file.errors.push(whole("no document".to_owned(), "at least one CodecoApp".to_owned()));
     }
     file.errors.truncate(FILE_ERRORS_MAX);
-    if file.errors.is_empty() { Ok(file.apps.into_iter().flatten().collect()) } else { Err(file.errors) }
+    if file.errors.is_empty() { Ok(file.apps) } else { Err(file.errors) }
 }
 
-/// JSON is nearly YAML, but tabs may indent it and its own parser says more.
+/// JSON is nearly YAML, but tabs may indent it and its own parser says more. A file's name decides only for broken text.
 fn is_json(file_name: &str, text: &str) -> bool {
     let named = file_name.rsplit_once('.').is_some_and(|(_, end)| end.eq_ignore_ascii_case("json"));
-    let looks = || text.trim_start().starts_with('{');
-    named || (looks() && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
+    let parses =
+        || serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>().all(|value| value.is_ok());
+    let has_markers = || text.lines().any(|line| line.trim_end() == "---");
+    text.trim_start().starts_with(['{', '[']) && (parses() || (named && !has_markers()))
 }
 
 struct File<'a> {
     name: &'a str,
     json: bool,
-    /// One per document with content; `None` where it was wrong.
-    apps: Vec<Option<CodecoApp>>,
+    /// Documents with content so far.
+    documents: u32,
+    /// Their size, in documents of the largest size.
+    weight: f64,
+    apps: Vec<CodecoApp>,
     errors: Vec<ManifestError>,
     /// Bytes that may still be read again to find lines.
     search_bytes: usize,
@@ -86,81 +103,101 @@ struct File<'a> {
 }
 
 impl File<'_> {
-    fn documents(&self) -> usize {
-        self.apps.len()
-    }
-
     fn read(&mut self, chunk: Chunk<'_>) {
         let report = Report::default();
-        let tree = match parse(chunk.text, self.json, &report) {
-            Ok(tree) if tree.is_null() => return,
-            Ok(tree) => tree,
-            Err(error) => {
-                self.apps.push(None);
-                let error = self.syntax(chunk, error);
-                self.errors.push(error);
-                return;
-            }
-        };
-        let app = read_app(&Node::root(&tree, &report));
-        let identity = (app.metadata.namespace.clone(), app.metadata.name.clone());
-        if !identity.1.is_empty() && !self.seen.insert(identity) {
-            let found = format!("{:?} a second time", app.metadata.name);
-            let path = Path::root().key("metadata").key("name");
-            report.add(&path, found, "one document for each application", None);
+        let parsed = parse(chunk.text, self.json, &report);
+        if matches!(parsed, Ok((Value::Null, _))) {
+            return;
         }
-        let problems = report.into_problems();
-        self.apps.push(problems.is_empty().then_some(app));
-        let number = self.number();
-        let mut errors: Vec<ManifestError> = problems
-            .into_iter()
-            .map(|problem| ManifestError {
-                file: self.name.to_owned(),
-                document: number,
-                line: self.line(chunk, &problem.path),
-                field: problem.path.to_string(),
-                found: problem.found,
-                expected: problem.expected,
-                hint: problem.hint,
-            })
-            .collect();
+        self.documents += 1;
+        let (tree, weight) = match parsed {
+            Ok(parsed) => parsed,
+            Err(error) => return self.errors.push(self.syntax(chunk, error)),
+        };
+        self.weight += weight;
+        for node in Node::root(&tree, &report).documents(FILE_DOCUMENTS_MAX) {
+            let app = read_app(&node);
+            let identity = (app.metadata.namespace.clone(), app.metadata.name.clone());
+            if !identity.1.is_empty() && !self.seen.insert(identity) {
+                let found = format!("{:?} a second time", app.metadata.name);
+                report.add(
+                    &node.path.key("metadata").key("name"),
+                    found,
+                    "one document for each application",
+                    None,
+                );
+            }
+            self.apps.push(app);
+        }
+        let mut errors: Vec<ManifestError> =
+            report.into_problems().into_iter().map(|problem| self.located(chunk, problem)).collect();
         errors.sort_by_key(|error| error.line.unwrap_or(u64::MAX));
         self.errors.append(&mut errors);
     }
 
-    fn line(&mut self, chunk: Chunk<'_>, path: &Path) -> Option<u64> {
-        if self.json {
-            return None;
-        }
+    /// A problem with its line, and with what only the text can tell.
+    fn located(&mut self, chunk: Chunk<'_>, problem: Problem) -> ManifestError {
+        let Problem { path, mut found, expected, mut hint } = problem;
         // Each search reads the document again.
-        self.search_bytes = self.search_bytes.checked_sub(chunk.text.len())?;
-        line_of(chunk.text, path).map(|line| line + chunk.lines_before)
-    }
-
-    fn number(&self) -> u32 {
-        u32::try_from(self.documents()).unwrap_or(u32::MAX)
+        let text = self.search_bytes.checked_sub(chunk.text.len()).map(|left| {
+            self.search_bytes = left;
+            chunk.text
+        });
+        let line = text.filter(|_| !self.json).and_then(|text| line_of(text, &path));
+        if hint.as_deref() == Some(QUOTE_IT)
+            && let Some(typed) = text.and_then(|text| typed_at(text, &path))
+        {
+            found = format!("{typed:.80}");
+            hint = Some(format!("{QUOTE_IT}: \"{found}\""));
+        }
+        let in_line =
+            |line: u64| causes::lookalike(line, chunk.text.lines().nth(usize::try_from(line).ok()? - 1)?);
+        if let Some(cause) = line.and_then(in_line) {
+            hint = Some(format!("this line has {}: {}", cause.found, cause.hint));
+        }
+        ManifestError { field: path.to_string(), ..self.error(chunk, line, found, expected, hint) }
     }
 
     fn syntax(&self, chunk: Chunk<'_>, error: TreeError) -> ManifestError {
         let language = if self.json { "JSON" } else { "YAML" };
-        let (line, found, expected, hint) = match error {
+        match error {
             TreeError::Syntax { message, line } => {
-                (line, format!("text that is not {language}: {message}"), language.to_owned(), None)
+                match line.and_then(|line| causes::of_syntax_error(chunk.text, line)) {
+                    Some(Cause { line, found, expected, hint }) => {
+                        self.error(chunk, Some(line), found, expected.to_owned(), Some(hint.to_owned()))
+                    }
+                    None => self.error(
+                        chunk,
+                        line,
+                        format!("text that is not {language}: {message}"),
+                        language.to_owned(),
+                        None,
+                    ),
+                }
             }
             TreeError::Tab { line } => {
-                let hint = "YAML does not allow tabs there".to_owned();
-                (Some(line), "a tab in the indentation".to_owned(), "spaces".to_owned(), Some(hint))
+                let hint = Some("YAML does not allow tabs there".to_owned());
+                self.error(
+                    chunk,
+                    Some(line),
+                    "a tab in the indentation".to_owned(),
+                    "spaces".to_owned(),
+                    hint,
+                )
             }
-            TreeError::Limit { found, expected } => (None, found, expected, None),
-        };
-        ManifestError {
-            file: self.name.to_owned(),
-            document: self.number(),
-            line: line.map(|line| line + chunk.lines_before),
-            field: String::new(),
-            found,
-            expected,
-            hint,
+            TreeError::Limit { found, expected } => self.error(chunk, None, found, expected, None),
         }
+    }
+
+    fn error(
+        &self,
+        chunk: Chunk<'_>,
+        line: Option<u64>,
+        found: String,
+        expected: String,
+        hint: Option<String>,
+    ) -> ManifestError {
+        let (file, line) = (self.name.to_owned(), line.map(|line| line + chunk.lines_before));
+        ManifestError { file, document: self.documents, line, field: String::new(), found, expected, hint }
     }
 }

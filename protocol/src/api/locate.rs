@@ -1,8 +1,10 @@
 //! Finds the line of a field. The YAML parser tells places only with errors, so this walks to the field and fails
 //! there on purpose.
 
+use std::cell::Cell;
 use std::fmt;
 
+use serde::Deserialize as _;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use super::read::{Path, Segment};
@@ -12,15 +14,28 @@ const HERE: &str = "here";
 /// The line, from 1, of the field's key in a YAML document; of what encloses it if it is missing.
 pub(super) fn line_of(text: &str, path: &Path) -> Option<u64> {
     let segments = path.segments();
-    let error = Walk(&segments).deserialize(serde_yaml_ng::Deserializer::from_str(text)).err()?;
+    let error = Walk(&segments, None).deserialize(serde_yaml_ng::Deserializer::from_str(text)).err()?;
     u64::try_from(error.location()?.line()).ok()
 }
 
-struct Walk<'a>(&'a [Segment]);
+/// A number or a boolean as it was typed.
+pub(super) fn typed_at(text: &str, path: &Path) -> Option<String> {
+    let typed = Cell::new(None);
+    // Every walk ends in an error.
+    let _ = Walk(&path.segments(), Some(&typed)).deserialize(serde_yaml_ng::Deserializer::from_str(text));
+    typed.take()
+}
+
+/// The rest of the way, and where to note the text at its end.
+struct Walk<'a>(&'a [Segment], Option<&'a Cell<Option<String>>>);
 
 impl<'de> DeserializeSeed<'de> for Walk<'_> {
     type Value = ();
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        if let ([], Some(typed)) = (self.0, self.1) {
+            typed.set(Some(String::deserialize(deserializer)?));
+            return Err(de::Error::custom(HERE));
+        }
         deserializer.deserialize_any(self)
     }
 }
@@ -43,7 +58,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
                 return Err(de::Error::custom(HERE));
             }
         }
-        seq.next_element_seed(Walk(rest))?;
+        seq.next_element_seed(Walk(rest, self.1))?;
         Err(de::Error::custom(HERE))
     }
 
@@ -51,9 +66,9 @@ impl<'de> Visitor<'de> for Walk<'_> {
         let Some((Segment::Key(key), rest)) = self.0.split_first() else {
             return Err(de::Error::custom(HERE));
         };
-        while let Some(right) = map.next_key_seed(IsKey { key, last: rest.is_empty() })? {
+        while let Some(right) = map.next_key_seed(IsKey { key, last: rest.is_empty() && self.1.is_none() })? {
             if right {
-                map.next_value_seed(Walk(rest))?;
+                map.next_value_seed(Walk(rest, self.1))?;
             } else {
                 map.next_value::<IgnoredAny>()?;
             }

@@ -3,6 +3,7 @@
 //!
 //! A manifest goes text → [`load_manifests`] → [`CodecoApp`] → [`CodecoApp::resolve`] → [`ResolvedApp`].
 
+mod causes;
 mod classes;
 pub mod codes;
 mod edge_cluster;
@@ -11,7 +12,9 @@ mod load;
 mod locate;
 mod manifest;
 mod placement;
+mod plain;
 mod pod;
+mod probe;
 mod quantity;
 mod read;
 mod resolve;
@@ -20,6 +23,7 @@ mod suggest;
 mod times;
 mod tree;
 mod views;
+mod warnings;
 
 pub use classes::{
     Choice, ColdStart, ComplianceClass, FailureTolerance, OnReconnect, Partition, Profile, QosClass, Restart,
@@ -37,11 +41,13 @@ pub use placement::{
     DisruptionBudget, MAX_UNAVAILABLE_DEFAULT, Placement, PlacementRules, REPLICAS_DEFAULT,
     REPLICAS_PER_APP_MAX, REPLICAS_PER_SERVICE_MAX, SELECTOR_LABELS_MAX, Spread,
 };
+pub use plain::{ignored_by_processes, needs_kubernetes};
 pub use pod::{
     CONTAINER_ITEMS_MAX, CONTAINERS_MAX, CPU_REQUEST_DEFAULT, Container, ContainerPort, EnvVar,
     GRACE_SECONDS_DEFAULT, GRACE_SECONDS_MAX, MEMORY_REQUEST_DEFAULT, PodSpec, ResourceDemands,
 };
-pub use quantity::{QUANTITY_LEN_MAX, Quantity, QuantityError, QuantityProblem, parse_count};
+pub use probe::{Check, Probe, ProbeKind};
+pub use quantity::{QUANTITY_LEN_MAX, Quantity, QuantityError, QuantityProblem, meant_as_mega, parse_count};
 pub use resolve::{
     ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV, ResolvedApp,
     ResolvedService,

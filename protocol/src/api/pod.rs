@@ -94,29 +94,6 @@ impl PodSpec {
     pub(super) fn overhead(&self) -> Resources {
         self.other.get("overhead").and_then(Value::as_object).map(amounts).unwrap_or_default()
     }
-
-    /// Paths of what only a Kubernetes cluster can supply (variables taken from secrets, volumes, init
-    /// containers): a runtime of plain processes refuses replicas that need them, and says which.
-    #[must_use]
-    pub fn needs_cluster(&self) -> Vec<String> {
-        let mut needs = Vec::new();
-        for (i, container) in self.containers.iter().enumerate() {
-            for (j, env) in container.env.iter().enumerate() {
-                if env.value_from.is_some() {
-                    needs.push(format!("containers[{i}].env[{j}].valueFrom"));
-                }
-            }
-            for key in ["envFrom", "volumeMounts", "volumeDevices"] {
-                if container.other.get(key).and_then(Value::as_array).is_some_and(|list| !list.is_empty()) {
-                    needs.push(format!("containers[{i}].{key}"));
-                }
-            }
-        }
-        if self.other.get("initContainers").and_then(Value::as_array).is_some_and(|list| !list.is_empty()) {
-            needs.push("initContainers".to_owned());
-        }
-        needs
-    }
 }
 
 /// Amounts by the names that Kubernetes has for resources.

@@ -46,6 +46,12 @@ pub trait Quantity: Sized {
     /// # Errors
     /// [`QuantityError`] with what was found and what was expected; nothing else happens.
     fn parse_quantity(text: &str) -> Result<Self, QuantityError>;
+
+    /// What was probably meant by a text that is refused.
+    #[must_use]
+    fn hint(_text: &str) -> Option<String> {
+        None
+    }
 }
 
 impl Quantity for MilliCpu {
@@ -60,19 +66,27 @@ impl Quantity for Bytes {
     fn parse_quantity(text: &str) -> Result<Self, QuantityError> {
         scaled(text, kubernetes_suffix, 0).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
     }
+
+    /// `128MB` and `128 MiB` stay refused: these texts go on to Kubernetes, which refuses them.
+    fn hint(text: &str) -> Option<String> {
+        let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+        let letter = unit.trim().chars().next()?.to_ascii_uppercase();
+        let meant = format!("{number}{letter}i");
+        Self::parse_quantity(&meant).is_ok().then(|| format!("did you mean {meant}?"))
+    }
 }
 
 impl Quantity for BitsPerSecond {
     const EXPECTED: &'static str = "bits per second such as 5M or 250k";
     fn parse_quantity(text: &str) -> Result<Self, QuantityError> {
-        scaled(text, kubernetes_suffix, 0).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
+        scaled(text, rate_suffix, 0).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
     }
 }
 
 impl Quantity for Micros {
     const EXPECTED: &'static str = "a span of time such as 250ms, 10s or 10e-3 (seconds when bare)";
     fn parse_quantity(text: &str) -> Result<Self, QuantityError> {
-        scaled(text, time_suffix, 6).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
+        span(text).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
     }
 }
 
@@ -82,6 +96,36 @@ impl Quantity for Micros {
 /// [`QuantityError`] as for every quantity.
 pub fn parse_count(text: &str) -> Result<u64, QuantityError> {
     scaled(text, kubernetes_suffix, 0).map_err(|p| error(text, "a whole number such as 1", p))
+}
+
+/// A warning about a bandwidth such as `100m`, which is a tenth of a bit in a second.
+#[must_use]
+pub fn meant_as_mega(text: &str) -> Option<String> {
+    let number = text.strip_suffix('m')?;
+    let read = BitsPerSecond::parse_quantity(text).ok()?;
+    Some(format!("{text} is {read}: m is a thousandth; did you mean {number}M?"))
+}
+
+/// One span, or the sum of several with their units as Go writes them (`1h30m`). Beside another unit `m` can only be minutes.
+fn span(text: &str) -> Result<u64, QuantityProblem> {
+    let single = scaled(text, time_suffix, 6);
+    if single != Err(QuantityProblem::Malformed) || text.len() > QUANTITY_LEN_MAX {
+        return single;
+    }
+    let is_number = |c: char| c.is_ascii_digit() || c == '.';
+    let (mut rest, mut sum) = (text, 0_u64);
+    while !rest.is_empty() {
+        let unit = rest.find(|c| !is_number(c)).ok_or(QuantityProblem::Malformed)?;
+        let end = rest[unit..].find(is_number).map_or(rest.len(), |len| unit + len);
+        let suffix_of = |suffix: &str| match suffix.trim() {
+            "" => Err(QuantityProblem::Malformed),
+            "m" => time_suffix("min"),
+            suffix => time_suffix(suffix),
+        };
+        sum = sum.checked_add(scaled(&rest[..end], suffix_of, 6)?).ok_or(QuantityProblem::TooLarge)?;
+        rest = &rest[end..];
+    }
+    if text.is_empty() { single } else { Ok(sum) }
 }
 
 fn error(text: &str, expected: &str, problem: QuantityProblem) -> QuantityError {
@@ -134,8 +178,18 @@ fn kubernetes_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
     })
 }
 
+/// Kubernetes' suffixes, and the units that people and `codeco describe` write: `Mbit/s`, `Mbps`. A capital B is bytes.
+fn rate_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
+    let suffix = suffix.trim_start();
+    match ["bit/s", "bps", "b/s", "bit"].iter().find_map(|unit| suffix.strip_suffix(unit)) {
+        Some("k" | "K") => kubernetes_suffix("k"),
+        Some(prefix) => kubernetes_suffix(&prefix.to_uppercase().replace('I', "i")),
+        None => kubernetes_suffix(suffix),
+    }
+}
+
 fn time_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
-    Ok(match suffix {
+    Ok(match suffix.trim_start() {
         "ns" => decimal(-9),
         "us" | "µs" | "μs" => decimal(-6),
         "ms" => decimal(-3),
@@ -274,6 +328,26 @@ mod tests {
         ] {
             assert_eq!(micros(text), Ok(want), "{text}");
         }
+    }
+
+    #[test]
+    fn quantity_as_people_and_describe_write_it_is_read() {
+        for text in ["100 Mbit/s", "100Mbps", "100 mbps", "100Mbit", "0.1 Gb/s", "100000 Kbps", "100 M"] {
+            assert_eq!(BitsPerSecond::parse_quantity(text), Ok(BitsPerSecond(100_000_000)), "{text}");
+        }
+        for bytes in ["100 MB/s", "100MBps", "100MB"] {
+            assert!(BitsPerSecond::parse_quantity(bytes).is_err(), "{bytes}");
+        }
+        for (text, seconds) in [("1m30s", 90), ("1h30m", 5_400), ("1 min 30 s", 90), ("2000 ms", 2)] {
+            assert_eq!(micros(text), Ok(seconds * 1_000_000), "{text}");
+        }
+        for wrong in ["1m30", "1 30s", "", "s", "1h-30m", "5 m"] {
+            assert!(micros(wrong).is_err(), "{wrong}");
+        }
+        assert_eq!(
+            ["128MB", "128 MiB", "128mb"].map(Bytes::hint),
+            [(); 3].map(|()| Some("did you mean 128Mi?".into()))
+        );
     }
 
     #[test]

@@ -15,6 +15,21 @@ pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
         .map(|(_, k)| k)
 }
 
+/// The known word that `word` is a slip of: but for letter case, separators and a plural, one letter differs, or two of a
+/// long word.
+pub(super) fn misspelt<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
+    let fold = |text: &str| text.to_lowercase().replace(['_', '-'], "").trim_end_matches('s').to_owned();
+    let folded = fold(word);
+    let most = match folded.len() {
+        0..5 => 0,
+        5..12 => 1,
+        12..=64 => 2,
+        _ => return None,
+    };
+    let near = known.iter().map(|known| (distance(&folded, &fold(known)), *known));
+    near.filter(|(distance, _)| *distance <= most).min().map(|(_, known)| known)
+}
+
 /// Optimal string alignment distance: insertions, deletions, replacements and swaps of neighbours.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());

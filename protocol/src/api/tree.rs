@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 
-use super::read::{Path, Report};
+use super::read::{Path, Report, is_list};
 
 /// Most bytes of one document.
 pub const DOCUMENT_BYTES_MAX: usize = 256 * 1024;
@@ -18,6 +18,9 @@ pub const DOCUMENT_DEPTH_MAX: usize = 48;
 pub const DOCUMENT_VALUES_MAX: usize = 50_000;
 /// Most bytes of text of one document, aliases written out.
 pub const DOCUMENT_TEXT_MAX: usize = 1024 * 1024;
+
+/// A list of applications may be so many times as large as one document.
+const LIST_FACTOR: usize = 16;
 
 /// One document of a file.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +51,22 @@ pub(super) fn split(text: &str) -> Vec<Chunk<'_>> {
     chunks
 }
 
+/// Splits JSON values that follow each other, as `jq` writes them. What does not parse is the last one.
+pub(super) fn split_json(text: &str) -> Vec<Chunk<'_>> {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    let (mut chunks, mut start, mut lines_before) = (Vec::new(), 0, 0);
+    while let Some(value) = values.next() {
+        let end = if value.is_ok() { values.byte_offset() } else { text.len() };
+        let chunk = Chunk { text: &text[start..end], lines_before };
+        chunks.push(chunk);
+        (start, lines_before) = (end, lines_before + chunk.text.matches('\n').count() as u64);
+        if value.is_err() {
+            break;
+        }
+    }
+    chunks
+}
+
 fn is_marker(line: &str, marker: &str) -> bool {
     line.strip_prefix(marker).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
 }
@@ -73,21 +92,35 @@ pub(super) enum TreeError {
     Limit { found: String, expected: String },
 }
 
-/// Reads one document. Fields given twice are noted in `report`.
-pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<Value, TreeError> {
-    let budget = Budget::default();
-    if text.len() > DOCUMENT_BYTES_MAX {
-        let expected = format!("at most {} KiB", DOCUMENT_BYTES_MAX / 1024);
-        return Err(TreeError::Limit { found: format!("{} bytes", text.len()), expected });
+/// Reads one document, and says how many documents of the largest size it weighs. Fields given twice are noted in `report`.
+pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f64), TreeError> {
+    let says_list = |line: &str| line.contains("kind") && line.contains("List");
+    let budget =
+        Budget { factor: if text.lines().any(says_list) { LIST_FACTOR } else { 1 }, ..Budget::default() };
+    let too_long = |factor: usize| {
+        let expected = format!("at most {} KiB", DOCUMENT_BYTES_MAX * factor / 1024);
+        TreeError::Limit { found: format!("{} bytes", text.len()), expected }
+    };
+    if text.len() > DOCUMENT_BYTES_MAX * budget.factor {
+        return Err(too_long(budget.factor));
     }
-    // The parser keeps every open bracket in a list that it walks at each token: quadratic for hostile input.
-    if text.bytes().filter(|b| matches!(b, b'[' | b'{')).count() > DOCUMENT_VALUES_MAX / 5 {
+    // The parser of YAML keeps every open bracket in a list that it walks at each token: quadratic for hostile input.
+    if !json && text.bytes().filter(|b| matches!(b, b'[' | b'{')).count() > DOCUMENT_VALUES_MAX / 5 {
         let expected = format!("at most {}", DOCUMENT_VALUES_MAX / 5);
         return Err(TreeError::Limit { found: "too many opening brackets".to_owned(), expected });
     }
     let seed = Tree { budget: &budget, report, path: Path::root(), depth: 0 };
     let (message, line) = match if json { read_json(text, seed) } else { read_yaml(text, seed) } {
-        Ok(value) => return Ok(value),
+        Ok(value) if budget.factor == 1 || is_list(&value) => return Ok((value, budget.weight())),
+        Ok(_) if text.len() > DOCUMENT_BYTES_MAX => return Err(too_long(1)),
+        Ok(_) if budget.weight() > 1.0 => {
+            let found = "too much once aliases are written out".to_owned();
+            return Err(TreeError::Limit {
+                found,
+                expected: format!("at most {DOCUMENT_VALUES_MAX} values"),
+            });
+        }
+        Ok(value) => return Ok((value, budget.weight())),
         Err(error) => error,
     };
     if let Some((found, expected)) = budget.broken.take() {
@@ -141,12 +174,20 @@ fn without_places(message: &str) -> String {
 
 #[derive(Default)]
 struct Budget {
+    /// Documents that it is for.
+    factor: usize,
     values: Cell<usize>,
     text: Cell<usize>,
     broken: Cell<Option<(String, String)>>,
 }
 
 impl Budget {
+    #[allow(clippy::cast_precision_loss)] // far below 2^52
+    fn weight(&self) -> f64 {
+        let values = self.values.get() as f64 / DOCUMENT_VALUES_MAX as f64;
+        values.max(self.text.get() as f64 / DOCUMENT_TEXT_MAX as f64)
+    }
+
     fn fail<E: de::Error>(&self, found: String, expected: String) -> E {
         self.broken.set(Some((found, expected)));
         E::custom("over a limit")
@@ -158,19 +199,20 @@ impl Budget {
             let found = format!("nesting deeper than {DOCUMENT_DEPTH_MAX}");
             return Err(self.fail(found, format!("at most {DOCUMENT_DEPTH_MAX} levels")));
         }
-        if self.values.get() > DOCUMENT_VALUES_MAX {
-            let found = format!("more than {DOCUMENT_VALUES_MAX} values once aliases are written out");
-            return Err(self.fail(found, format!("at most {DOCUMENT_VALUES_MAX}")));
+        let most = DOCUMENT_VALUES_MAX * self.factor;
+        if self.values.get() > most {
+            let found = format!("more than {most} values once aliases are written out");
+            return Err(self.fail(found, format!("at most {most}")));
         }
         Ok(())
     }
 
     fn text<E: de::Error>(&self, len: usize) -> Result<(), E> {
         self.text.set(self.text.get().saturating_add(len));
-        if self.text.get() > DOCUMENT_TEXT_MAX {
-            let found =
-                format!("more than {} KiB of text once aliases are written out", DOCUMENT_TEXT_MAX / 1024);
-            return Err(self.fail(found, format!("at most {} KiB", DOCUMENT_TEXT_MAX / 1024)));
+        let most = DOCUMENT_TEXT_MAX * self.factor;
+        if self.text.get() > most {
+            let found = format!("more than {} KiB of text once aliases are written out", most / 1024);
+            return Err(self.fail(found, format!("at most {} KiB", most / 1024)));
         }
         Ok(())
     }

@@ -8,4 +8,4 @@ spec:
     serviceChannels:
     - serviceClass: ASURED
       otherService: {serviceName: web, port: 70000}
-      advancedChannelSettings: {maxDelay: soon, minBandwidth: 5Mbit}
+      advancedChannelSettings: {maxDelay: soon, minBandwidth: 5MB/s}

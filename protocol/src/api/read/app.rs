@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::fields::Unique;
 use super::placement::{check_placement, read_placement};
 use super::pod::read_pod;
-use super::{Fields, Node, quoted};
+use super::{Fields, Node, foreign, quoted};
 use crate::api::manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,
@@ -14,7 +14,7 @@ use crate::api::quantity::Quantity;
 use crate::units::{BitsPerSecond, Bytes, Micros};
 
 /// Fields Kubernetes adds when it hands an object out; they say nothing about what is wanted.
-const METADATA_OF_SERVER: [&str; 9] = [
+const METADATA_OF_SERVER: [&str; 10] = [
     "creationTimestamp",
     "deletionGracePeriodSeconds",
     "deletionTimestamp",
@@ -23,6 +23,7 @@ const METADATA_OF_SERVER: [&str; 9] = [
     "managedFields",
     "ownerReferences",
     "resourceVersion",
+    "selfLink",
     "uid",
 ];
 
@@ -36,6 +37,9 @@ pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
         metadata: Metadata::default(),
         spec: AppSpec::default(),
     };
+    if foreign::note(node) {
+        return empty;
+    }
     let Some(fields) = node.object() else { return empty };
     // Fields of another kind would all be unknown here: say the one thing that helps.
     let known_version = constant(&fields, "apiVersion", API_VERSION);
@@ -83,7 +87,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         "codecoapp-msspec",
         "placement",
     ];
-    fields.only(&known, &[], &[REPLICAS_PLACE]);
+    fields.only(&known, &[], &[REPLICAS_PLACE, ("name", "did you mean \"appName\"?")]);
     let spec = AppSpec {
         app_name: fields.filled("appName").and_then(|node| node.name()),
         qos_class: fields.choice("qosClass"),

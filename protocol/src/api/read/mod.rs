@@ -3,9 +3,12 @@
 
 pub(super) mod app;
 mod fields;
+mod foreign;
+pub(super) mod known;
 mod path;
 pub(super) mod placement;
 pub(super) mod pod;
+pub(super) mod probe;
 
 use std::cell::RefCell;
 
@@ -24,6 +27,9 @@ use crate::ids::NAME_LEN_MAX;
 pub(super) const PROBLEMS_MAX: usize = 64;
 /// Longest part of a found text repeated in a message.
 const FOUND_LEN_MAX: usize = 80;
+
+/// The hint for a number where a text belongs. Only the file has the value as it was typed: `1.10` is not `1.1`.
+pub(super) const QUOTE_IT: &str = "write it in quotes";
 
 /// One thing wrong, before its file and line are known.
 #[derive(Debug, Clone)]
@@ -140,7 +146,7 @@ impl<'a> Node<'a> {
             }
             Value::String(text) => Some(text.clone()),
             Value::Number(_) | Value::Bool(_) => {
-                self.expected_hint("text", format!("write it in quotes: \"{}\"", self.value));
+                self.expected_hint("text", QUOTE_IT);
                 None
             }
             _ => {
@@ -168,7 +174,7 @@ impl<'a> Node<'a> {
         match Q::parse_quantity(&text) {
             Ok(_) => Some(text),
             Err(error) => {
-                self.expected(error.expected);
+                self.report.add(&self.path, describe(self.value), error.expected, Q::hint(&text));
                 None
             }
         }
@@ -202,20 +208,33 @@ impl<'a> Node<'a> {
 
     /// One of a closed set of words.
     pub(super) fn choice<C: Choice>(&self) -> Option<C> {
-        let expected = || format!("one of {}", C::WORDS.join(", "));
-        let Value::String(text) = self.value else {
-            self.expected(expected());
-            return None;
-        };
-        let choice = C::from_word(text);
-        if choice.is_none() {
-            match nearest(text, C::WORDS) {
-                Some(word) => self.expected_hint(expected(), format!("did you mean {word:?}?")),
-                None => self.expected(expected()),
-            }
-        }
-        choice
+        self.word(C::WORDS).and_then(C::from_word)
     }
+
+    /// One of `words`.
+    pub(super) fn word(&self, words: &[&'static str]) -> Option<&'static str> {
+        let word = words.iter().copied().find(|word| self.value == word);
+        if word.is_none() {
+            let near = self.value.as_str().and_then(|text| nearest(text, words));
+            let hint = near.map(|word| format!("did you mean {word:?}?"));
+            self.report.add(&self.path, describe(self.value), format!("one of {}", words.join(", ")), hint);
+        }
+        word
+    }
+
+    /// The documents of a list as kubectl prints it, or this one.
+    pub(super) fn documents(&self, most: usize) -> Vec<Self> {
+        if !is_list(self.value) {
+            return vec![self.clone()];
+        }
+        let items = self.object().and_then(|fields| fields.require("items", "a list of applications"));
+        items.map(|items| items.list(most)).unwrap_or_default()
+    }
+}
+
+/// Whether a document holds others.
+pub(super) fn is_list(document: &Value) -> bool {
+    matches!(document["kind"].as_str(), Some("List" | "CodecoAppList"))
 }
 
 /// A name near `text` that would be right, for the hint.

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::fields::Unique;
+use super::known::{self, slips};
 use super::placement::read_selector;
+use super::probe::read_probe;
 use super::{Fields, Node, nearest, quoted};
 use crate::api::pod::{
     CONTAINER_ITEMS_MAX, CONTAINERS_MAX, Container, ContainerPort, EnvVar, GRACE_SECONDS_MAX, PodSpec,
     ResourceDemands,
 };
+use crate::api::probe::ProbeKind;
 use crate::api::quantity::{Quantity, parse_count};
 use crate::api::resolve::RESERVED_ENV;
 use crate::resources::EXTENDED_MAX;
@@ -23,9 +26,16 @@ const POD: [&str; 6] = [
     "schedulerName",
 ];
 const CONTAINER: [&str; 8] = ["name", "image", "command", "args", "env", "workingDir", "resources", "ports"];
+const TYPOGRAPHIC_QUOTES: [char; 6] = ['“', '”', '„', '‘', '’', '«'];
+const STRAIGHT_QUOTES: &str = "these quotes are a word processor's: write \" instead";
 
 pub(crate) fn read_pod(node: &Node<'_>) -> PodSpec {
+    let mut typed = node.value.clone();
+    known::as_kubectl_reads(&mut typed);
+    let node = Node { value: &typed, path: node.path.clone(), report: node.report };
     let Some(fields) = node.object() else { return PodSpec::default() };
+    slips(&fields, known::POD);
+    check_user(&fields);
     let grace = fields.get("terminationGracePeriodSeconds").and_then(|n| n.integer(0, GRACE_SECONDS_MAX));
     let volumes = fields.get("volumes").map(|n| n.list(CONTAINER_ITEMS_MAX)).unwrap_or_default();
     PodSpec {
@@ -53,15 +63,24 @@ fn read_containers(fields: &Fields<'_>) -> Vec<Container> {
 
 fn read_container(node: &Node<'_>, names: &mut Unique) -> Container {
     let Some(fields) = node.object() else { return Container::default() };
-    // A pod spec may carry fields newer than this program, so unknown ones are no error; a slip of one that is
-    // read would be lost in silence, though, and most of all `resource` for `resources`.
-    slips(&fields, &CONTAINER);
+    slips(&fields, known::CONTAINER);
+    check_user(&fields);
+    for kind in ProbeKind::ALL {
+        read_probe(&fields, kind);
+    }
+    if let Some(policy) = fields.filled("imagePullPolicy") {
+        policy.word(&["Always", "IfNotPresent", "Never"]);
+    }
     let name = fields.require("name", "the name of the container").and_then(|n| n.name());
     if let Some(name) = &name {
         names.check(&fields, "name", name, "container of this pod");
     }
-    let image = fields.filled("image").and_then(|n| n.text());
+    let image = fields.filled("image").and_then(|n| read_image(&n));
     let command = texts(&fields, "command");
+    if let Some(program) = command.first().filter(|program| program.starts_with(TYPOGRAPHIC_QUOTES)) {
+        let hint = Some(STRAIGHT_QUOTES.to_owned());
+        node.report.add(&node.path.key("command").index(0), quoted(program), "the name of a program", hint);
+    }
     if fields.filled("image").is_none() && fields.get("command").is_none() {
         node.report.add(&node.path, "neither image nor command", "at least one of them", None);
     }
@@ -80,17 +99,30 @@ fn read_container(node: &Node<'_>, names: &mut Unique) -> Container {
     }
 }
 
-/// Notes fields that differ from a known one in letter case or a plural only.
-fn slips(fields: &Fields<'_>, known: &[&str]) {
-    let fold = |text: &str| text.to_lowercase().trim_end_matches('s').to_owned();
-    for (key, node) in fields.each() {
-        if known.contains(&key.as_str()) {
-            continue;
-        }
-        if let Some(word) = known.iter().find(|word| fold(word) == fold(key)) {
-            let hint = Some(format!("did you mean {word:?}?"));
-            node.report.add(&node.path, "an unknown field", format!("the field {word}"), hint);
-        }
+/// A reference of an image has only these characters (github.com/distribution/reference, «Grammar»).
+fn read_image(node: &Node<'_>) -> Option<String> {
+    let image = node.text()?;
+    let Some(odd) = image.chars().find(|c| !c.is_ascii_alphanumeric() && !"._-/:@+[]".contains(*c)) else {
+        return Some(image);
+    };
+    let hint = match odd {
+        '$' | '{' | '<' => "fill this placeholder in first".to_owned(),
+        odd if TYPOGRAPHIC_QUOTES.contains(&odd) => STRAIGHT_QUOTES.to_owned(),
+        odd => format!("remove {odd:?}"),
+    };
+    node.expected_hint("the name of an image, such as registry.example/web:1.2", hint);
+    None
+}
+
+/// A slip here would have the container run as root.
+fn check_user(fields: &Fields<'_>) {
+    let Some(context) = fields.get("securityContext").and_then(|node| node.object()) else { return };
+    slips(&context, known::USER);
+    for id in ["runAsUser", "runAsGroup"].into_iter().filter_map(|key| context.get(key)) {
+        id.integer(0, i32::MAX as u64);
+    }
+    if let Some(node) = context.get("runAsNonRoot").filter(|node| !node.value.is_boolean()) {
+        node.expected("true or false");
     }
 }
 
@@ -105,6 +137,7 @@ fn read_env(fields: &Fields<'_>) -> Vec<EnvVar> {
 }
 
 fn read_variable(fields: &Fields<'_>) -> EnvVar {
+    slips(fields, known::VARIABLE);
     let name = fields.require("name", "the name of the variable").and_then(|node| {
         let name = node.text()?;
         if name.is_empty() || name.contains('=') {
@@ -126,12 +159,13 @@ fn read_variable(fields: &Fields<'_>) -> EnvVar {
         name: name.unwrap_or_default(),
         value: fields.text("value"),
         value_from: value_from.map(|node| node.value.clone()),
-        other: fields.rest(&["name", "value", "valueFrom"]),
+        other: fields.rest(known::VARIABLE),
     }
 }
 
 fn read_port(node: &Node<'_>) -> ContainerPort {
     let Some(fields) = node.object() else { return ContainerPort::default() };
+    slips(&fields, known::PORT);
     let port =
         fields.require("containerPort", "a port number").and_then(|n| n.integer(1, u64::from(u16::MAX)));
     ContainerPort {
@@ -142,7 +176,11 @@ fn read_port(node: &Node<'_>) -> ContainerPort {
 }
 
 fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
-    slips(fields, &["requests", "limits"]);
+    slips(fields, known::RESOURCES);
+    for (name, node) in fields.each().filter(|(name, _)| matches!(name.as_str(), "cpu" | "memory")) {
+        let hint = Some(format!("{name} belongs into requests, or into limits"));
+        node.report.add(&node.path, "an unknown field", "requests or limits", hint);
+    }
     let demands = ResourceDemands {
         requests: read_amounts(fields, "requests"),
         limits: read_amounts(fields, "limits"),

@@ -1,0 +1,57 @@
+//! Causes of syntax errors that a parser's message hides.
+
+/// Characters of web pages and word processors that look like YAML's own, with their names.
+const LOOKALIKES: [(char, &str, &str); 9] = [
+    ('\u{a0}', "a no-break space", "a space"),
+    ('\u{202f}', "a narrow no-break space", "a space"),
+    ('\u{2003}', "an em space", "a space"),
+    ('\u{3000}', "a full-width space", "a space"),
+    ('\u{200b}', "a zero-width space", "nothing"),
+    ('\u{feff}', "a byte-order mark", "nothing"),
+    ('\u{ff1a}', "a full-width colon", "':'"),
+    ('\u{2013}', "an en dash", "'-'"),
+    ('\u{2014}', "an em dash", "'-'"),
+];
+
+/// A cause, and its line in the document, from 1.
+#[derive(Debug)]
+pub(super) struct Cause {
+    pub(super) line: u64,
+    pub(super) found: String,
+    pub(super) expected: &'static str,
+    pub(super) hint: &'static str,
+}
+
+/// The likely cause of a syntax error in `line`. A parser may notice it some lines late, never early.
+pub(super) fn of_syntax_error(text: &str, line: u64) -> Option<Cause> {
+    let lines = (1..=line).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#'));
+    lines
+        .filter_map(|(at, text)| {
+            lookalike(at, text).or_else(|| template(at, text)).or_else(|| fence(at, text))
+        })
+        .last()
+}
+
+/// A lookalike in the part of a line that YAML reads: indentation, key, and the blank after its colon.
+pub(super) fn lookalike(line: u64, text: &str) -> Option<Cause> {
+    let structure = text.split_once(": ").map_or(text, |(before, _)| before);
+    let is_it = |c: char| LOOKALIKES.iter().find(|(lookalike, ..)| *lookalike == c);
+    let (character, name, expected) = structure.chars().find_map(is_it)?;
+    let found = format!("{name} (U+{:04X})", u32::from(*character));
+    Some(Cause { line, found, expected, hint: "it comes with text copied from web pages; type it again" })
+}
+
+fn template(line: u64, text: &str) -> Option<Cause> {
+    let (before, after) = text.split_once("{{")?;
+    (after.contains("}}") && !before.contains(['"', '\''])).then(|| Cause {
+        line,
+        found: "a template that was not rendered ({{ … }})".to_owned(),
+        expected: "YAML",
+        hint: "render it first, such as: helm template CHART | codeco apply -f -",
+    })
+}
+
+fn fence(line: u64, text: &str) -> Option<Cause> {
+    let found = "a code fence of Markdown (```)".to_owned();
+    text.starts_with("```").then_some(Cause { line, found, expected: "YAML", hint: "remove these lines" })
+}

@@ -1,0 +1,49 @@
+//! Documents written for other tools: one problem each, which says how to go on.
+
+use serde_json::Value;
+
+use super::{Node, quoted};
+use crate::api::manifest::KIND;
+
+const GUIDE: &str = "docs/manifests.md shows how";
+
+/// Notes a document of another tool; `false` if it is none that is known.
+pub(super) fn note(node: &Node<'_>) -> bool {
+    let Some((found, way_on)) = recognise(node.value) else { return false };
+    let path = if node.value["kind"].is_string() { node.path.key("kind") } else { node.path.clone() };
+    node.report.add(&path, found, KIND, Some(format!("{way_on}; {GUIDE}")));
+    true
+}
+
+fn recognise(document: &Value) -> Option<(String, String)> {
+    let moves = |what: &str| format!("{what} goes to spec.codecoapp-msspec[].podspec");
+    let Some(kind) = document["kind"].as_str() else {
+        let (found, what) = match document {
+            Value::String(text) if text.contains("job \"") => ("a Nomad job", "each task, as a container,"),
+            _ if document.get("apiVersion").is_some() => return None,
+            _ if document["Job"].is_object() => ("a Nomad job", "each task, as a container,"),
+            _ if document["services"].is_object() => ("a Compose file", "each service, as a container,"),
+            _ if document.get("sla_version").is_some() => {
+                ("an Oakestra SLA", "each microservice, as a container,")
+            }
+            _ => return None,
+        };
+        return Some((found.to_owned(), moves(what)));
+    };
+    let way_on = match kind {
+        "Deployment" | "StatefulSet" | "ReplicaSet" | "DaemonSet" | "Job" => {
+            moves("its spec.template.spec") + ", the number of copies to spec.placement.replicas"
+        }
+        "CronJob" => moves("its spec.jobTemplate.spec.template.spec") + "; there are no schedules",
+        "Pod" => moves("its spec"),
+        "Application" | "ApplicationGroup" => moves("the template of each of its workloads"),
+        "Service" => {
+            "leave it out: services name each other in spec.codecoapp-msspec[].serviceChannels".to_owned()
+        }
+        "ConfigMap" | "Secret" | "PersistentVolumeClaim" => {
+            "give it to kubectl; on plain Linux it is a folder of the node".to_owned()
+        }
+        _ => return None,
+    };
+    Some((quoted(kind), way_on))
+}

@@ -1,0 +1,135 @@
+//! Text files as editors, shells and spreadsheets save them.
+
+use std::io::{self, Read};
+use std::path::Path;
+
+/// Bytes that are neither UTF-8 nor UTF-16.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum EncodingError {
+    /// An encoding of one byte a character, most likely. Which one cannot be told.
+    #[error(
+        "line {line} is not UTF-8 (byte {byte:#04X}, as in Latin-1 or Windows-1252); save the file as UTF-8"
+    )]
+    NotUtf8 {
+        /// Counted from 1.
+        line: usize,
+        /// The first wrong byte.
+        byte: u8,
+    },
+    /// UTF-16 by its beginning.
+    #[error("it begins as UTF-16 and does not go on so; save the file as UTF-8")]
+    NotUtf16,
+}
+
+/// Decodes UTF-8 or UTF-16, drops a byte-order mark, and turns line ends that are all CR into LF.
+///
+/// # Errors
+/// [`EncodingError`].
+pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
+    // Without a mark the zero byte of a first ASCII character tells the order (YAML 1.2.2, 5.2).
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf_16(bytes, u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf_16(bytes, u16::from_be_bytes)?,
+        _ => utf_8(bytes)?,
+    };
+    let text = text.trim_start_matches('\u{feff}');
+    Ok(if text.trim_end().contains('\n') {
+        text.to_owned()
+    } else {
+        text.replace("\r\n", "\n").replace('\r', "\n")
+    })
+}
+
+fn utf_8(bytes: &[u8]) -> Result<String, EncodingError> {
+    str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
+        let (before, rest) = bytes.split_at(error.valid_up_to());
+        let line = before.split(|byte| *byte == b'\n').count();
+        EncodingError::NotUtf8 { line, byte: rest.first().copied().unwrap_or_default() }
+    })
+}
+
+fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
+    let (pairs, []) = bytes.as_chunks() else { return Err(EncodingError::NotUtf16) };
+    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
+    text.ok().filter(|text| !text.contains('\0')).ok_or(EncodingError::NotUtf16)
+}
+
+/// Reads and [decodes](decode) a text of at most `bytes_max` bytes.
+///
+/// # Errors
+/// The reader's, [`io::ErrorKind::FileTooLarge`], or [`io::ErrorKind::InvalidData`] with an [`EncodingError`].
+pub fn read(from: impl Read, bytes_max: usize) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    from.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > bytes_max {
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("it is larger than {bytes_max} bytes"),
+        ));
+    }
+    decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+}
+
+/// The same of a file.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_file(path: &Path, bytes_max: usize) -> io::Result<String> {
+    read(std::fs::File::open(path)?, bytes_max)
+}
+
+/// The cells of a line of a table, without quotes and blanks. Spreadsheets that write decimal commas separate by semicolons or
+/// tabs, so these go first.
+#[must_use]
+pub fn cells(line: &str) -> Vec<&str> {
+    let mut quoted = false;
+    let mut outside = |c: char, separator: char| {
+        quoted ^= c == '"';
+        !quoted && c == separator
+    };
+    let separator = [';', '\t'].into_iter().find(|separator| line.contains(*separator)).unwrap_or(',');
+    let cells = line.split(|c| outside(c, separator)).map(|cell| cell.trim().trim_matches('"').trim());
+    cells.collect()
+}
+
+/// A finite number with a decimal point or a decimal comma.
+#[must_use]
+pub fn decimal(cell: &str) -> Option<f64> {
+    cell.replacen(',', ".", 1).parse().ok().filter(|number: &f64| number.is_finite())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "a: é\nb: 𝄞\n";
+
+    #[test]
+    fn text_in_every_encoding_and_with_old_line_ends_is_the_same() {
+        let marked = format!("\u{feff}{TEXT}");
+        for text in [TEXT, &marked, &TEXT.replace('\n', "\r")] {
+            let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for bytes in [text.as_bytes(), &little, &big] {
+                assert_eq!(decode(bytes).as_deref(), Ok(TEXT), "{bytes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn bytes_that_are_no_text_are_refused_with_their_line() {
+        assert_eq!(decode(b"a\nEntr\xe9e\n"), Err(EncodingError::NotUtf8 { line: 2, byte: 0xe9 }));
+        assert_eq!(decode(b"\xff\xfea\0b"), Err(EncodingError::NotUtf16));
+        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(EncodingError::NotUtf16), "UTF-32");
+        assert_eq!(read(&b"12345"[..], 4).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
+    }
+
+    #[test]
+    fn row_of_any_spreadsheet_has_the_same_number() {
+        for line in ["t,51.846", "t;51,846", "t\t51,846\r", "\"t\",\"51,846\"", "t , 51.846"] {
+            let cells = cells(line);
+            assert_eq!((cells.len(), decimal(cells[1])), (2, Some(51.846)), "{line}");
+        }
+        assert_eq!(["1,234.5", "inf", ""].map(decimal), [None; 3]);
+    }
+}
