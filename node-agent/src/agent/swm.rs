@@ -19,6 +19,7 @@ use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput, LeadRecord,
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Upkeep};
 use codeco_placement::telling::{CopiesTold, Gist, RunWords, brake_fact, cluster_fact, electorate_fact};
 use codeco_protocol::api::EventType;
+use codeco_protocol::demands::{ARCH_LABEL, architecture};
 use codeco_protocol::gossip::Fact;
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::NodeFacts;
@@ -145,7 +146,7 @@ fn node_labels(config: &AgentConfig) -> Vec<(String, String)> {
     let mut labels = vec![
         ("kubernetes.io/hostname".to_owned(), config.name.to_string()),
         ("kubernetes.io/os".to_owned(), std::env::consts::OS.to_owned()),
-        ("kubernetes.io/arch".to_owned(), std::env::consts::ARCH.to_owned()),
+        (ARCH_LABEL.to_owned(), architecture(std::env::consts::ARCH).to_owned()),
     ];
     for (key, value) in &config.labels {
         labels.retain(|(known, _)| known != key);

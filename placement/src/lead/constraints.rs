@@ -10,7 +10,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::demands::{ClusterTraits, Level, PlaceRules, REGION_LABEL, ZONE_LABEL};
+use codeco_protocol::demands::{
+    ARCH_LABEL, ClusterTraits, Level, PlaceRules, REGION_LABEL, ZONE_LABEL, architecture,
+};
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{AppContext, Demand, NodeFacts, Obstacle};
 use codeco_protocol::resources::Resources;
@@ -432,13 +434,21 @@ fn unsuitable(wanted: &Wanted<'_>, facts: &NodeFacts) -> Option<Obstacle> {
 
 /// Of a node's labels, those that matter.
 pub(super) fn labels_asked_for(wanted: &Wanted<'_>, facts: &NodeFacts) -> BTreeMap<String, String> {
-    let asked = |(key, _): &&(String, String)| wanted.selector.iter().any(|(one, _)| one == key);
-    facts.labels.iter().filter(asked).cloned().collect()
+    let asked = |(key, has): &(String, String)| {
+        let (_, value) = wanted.selector.iter().find(|(one, _)| one == key)?;
+        Some((key.clone(), if is_same(key, has, value) { value } else { has }.clone()))
+    };
+    facts.labels.iter().filter_map(asked).collect()
+}
+
+/// Released agents label their architecture by Rust's name, and manifests written for them select by it.
+fn is_same(key: &str, has: &str, wanted: &str) -> bool {
+    has == wanted || (key == ARCH_LABEL && architecture(has) == architecture(wanted))
 }
 
 /// Whether a node is one for `wanted` and its labels, as far as other replicas cannot change that.
 pub(super) fn suits(wanted: &Wanted<'_>, facts: &NodeFacts) -> bool {
-    wanted.selector.iter().all(|(key, value)| label(facts, key) == Some(value))
+    wanted.selector.iter().all(|(key, value)| label(facts, key).is_some_and(|has| is_same(key, has, value)))
         && unsuitable(wanted, facts).is_none()
         && power(wanted, facts).is_none()
 }

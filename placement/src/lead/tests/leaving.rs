@@ -150,3 +150,19 @@ fn copy_that_one_node_rejects_waits_a_moment_for_room_on_others_and_then_asks_it
     assert!(node == N1 && (3..5).contains(&seconds), "{node:?} after {seconds} s");
     assert_eq!(placed_again(100, true), (N1, 1), "no other could ever take it");
 }
+
+#[test]
+fn node_is_found_by_either_name_of_its_architecture() {
+    for (has, wanted, fits) in
+        [("amd64", "x86_64", true), ("aarch64", "arm64", true), ("amd64", "arm64", false)]
+    {
+        let label = |value: &str| vec![("kubernetes.io/arch".to_owned(), value.to_owned())];
+        let mut play = Play::with_nodes();
+        told(&mut play, N2, |facts| facts.labels = label(has));
+        let mut offer = play.offer(1, 1, PartitionPolicy::Autonomous);
+        if let M::Offer { node_selector, .. } = &mut offer {
+            *node_selector = label(wanted);
+        }
+        assert_eq!(reserve(&play.hear(HOME, offer)).map(|(node, _)| node), fits.then_some(N2), "{wanted}");
+    }
+}
