@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "process_runtime/pod_spec.rs"]
+mod pod_spec;
+#[path = "process_runtime/probes.rs"]
+mod probes;
 mod support;
 
 use codeco_node_agent::runtime::{
@@ -136,7 +140,6 @@ async fn command_that_cannot_run_fails_with_what_is_wrong() {
     let (runtime, mut events) = node.connect().await;
     let mut unknown = script("unknown", "");
     unknown.spec.containers[0].command = vec!["no-such-program".into()];
-    unknown.spec.restart = RestartPolicy::Always;
     let mut image_only = script("image-only", "");
     image_only.spec.containers[0].command = Vec::new();
     image_only.spec.containers[0].image = "registry/web:1".into();
@@ -145,10 +148,17 @@ async fn command_that_cannot_run_fails_with_what_is_wrong() {
     let mut second = script("second", FOREVER);
     second.spec.containers.push(unknown.spec.containers[0].clone());
     second.spec.containers[1].name = "other".into();
+    for (workload, expected) in
+        [(unknown, "no-such-program was not found"), (lost, "\"/no/such/folder\" is no directory")]
+    {
+        let id = workload.replica.clone();
+        runtime.start(workload).await.unwrap();
+        let message = wait_for_unready(&mut events, &id).await;
+        assert!(message.contains(expected), "{message}");
+        runtime.stop(&id, token(1)).await.unwrap();
+    }
     for (workload, expected) in [
-        (unknown, "no-such-program was not found"),
         (image_only, "does not pull images (found image \"registry/web:1\")"),
-        (lost, "\"/no/such/folder\" is no directory"),
         (second, "container \"other\": command no-such-program"),
     ] {
         let id = workload.replica.clone();

@@ -291,6 +291,17 @@ impl Workloads {
                     });
                     RuntimeFact::Starting
                 }
+                RuntimeEventKind::Unready { message } => {
+                    self.member.events.tell(Note {
+                        kind: EventType::Warning,
+                        reason: "Unhealthy",
+                        object_kind: "Replica",
+                        object: self.member.replica_name(&replica),
+                        message: message.clone(),
+                    });
+                    self.note(&replica, token, |run| run.message = Some(message));
+                    RuntimeFact::Starting
+                }
                 RuntimeEventKind::Finished => RuntimeFact::Finished,
                 RuntimeEventKind::Failed { message } => {
                     self.member.events.tell(Note {

@@ -88,8 +88,12 @@ impl Container {
             Signal::Terminate => self.line.send(&Order::Terminate),
             Signal::Kill => self.line.hang_up(),
         }
-        // A stopped init must obey too; one that has ended need not.
-        let _ = pidfd_send_signal(&self.process, process::Signal::CONT);
+        // An init that has not reported may be waiting for a file, and reads no order. A stopped one must obey too.
+        let is_deaf = signal == Signal::Kill && !self.started;
+        let _ = pidfd_send_signal(
+            &self.process,
+            if is_deaf { process::Signal::KILL } else { process::Signal::CONT },
+        );
     }
 
     pub(super) fn extend_lease(&mut self, until: BootTime) {
@@ -107,11 +111,13 @@ impl Container {
 
     fn take(&mut self, slot: &Slot, report: Report, news: &mut Vec<News>) {
         if !std::mem::replace(&mut self.started, true) {
-            let pid = if let Report::Running(pid) = report { pid } else { None };
+            let pid = if let Report::Running(pid) | Report::Started(pid) = report { pid } else { None };
             news.push(News::Started(slot.clone(), pid));
         }
         match report {
             Report::Running(_) => news.push(News::Running(slot.clone())),
+            Report::Started(_) => {}
+            Report::Unready(why) => news.push(News::Unready(slot.clone(), why)),
             Report::NotRunnable(why) => news.push(News::NotRunnable(slot.clone(), why)),
             Report::Exited(exit) => {
                 self.exited = true;

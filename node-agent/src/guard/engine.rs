@@ -14,8 +14,10 @@ use crate::runtime::{Exit, RuntimeEvent};
 pub(super) enum News {
     /// A pending start has made its main process.
     Started(Slot, Option<u32>),
-    /// Its own program runs.
+    /// Its own program runs, and its probes pass.
     Running(Slot),
+    /// A probe fails, for this reason.
+    Unready(Slot, String),
     /// Its program cannot be run, for this reason.
     NotRunnable(Slot, String),
     /// Its main process ended.

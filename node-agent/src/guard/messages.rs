@@ -11,6 +11,10 @@ use crate::runtime::{RunningReplica, RuntimeEvent, StartError, StopError};
 /// Version of these messages. A guard outlives its agent, so an upgraded agent may meet an older guard.
 pub(crate) const VERSION: u32 = 1;
 
+/// Id of the hello of an agent that knows [`Unready`](crate::runtime::RuntimeEventKind::Unready); earlier ones say 0. Guards
+/// refuse any other [`VERSION`] than their own, so that cannot tell it.
+pub(crate) const HELLO_KNOWS_UNREADY: u64 = 1;
+
 /// From agent to guard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Request {

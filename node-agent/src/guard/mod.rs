@@ -22,8 +22,9 @@
 //! | `messages`, `codec`, `connection`, `socket` | how agent and guard talk |
 //! | `spawn`, `container`, `line` | a container, from the guard's side |
 //! | `init`, `namespace`, `shim` | the same from inside |
+//! | `setup`, `probes` | what a pod spec asks of an init: variables, volumes, a user; checks |
 //! | `lock` | one guard per folder |
-//! | `left`, `logs` | what containers leave behind |
+//! | `left`, `logs`, `scratch` | what containers leave behind |
 //!
 //! Without a namespace one gap is left: guard and init killed together. The program dies with them, and the next guard kills
 //! what carries the folder's mark in its environment; a descendant that has dropped the mark stays.
@@ -51,9 +52,12 @@ pub(crate) mod messages;
 mod namespace;
 mod options;
 pub(crate) mod pods;
+mod probes;
 mod processes;
 mod procfs;
+mod scratch;
 mod server;
+mod setup;
 mod shim;
 pub(crate) mod socket;
 mod sources;

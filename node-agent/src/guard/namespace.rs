@@ -29,6 +29,12 @@ pub(super) fn furnish() -> io::Result<()> {
     mount_own_proc()
 }
 
+/// Keeps this process's further mounts from the machine, whose own still arrive here. For a process of one thread.
+pub(super) fn own_mounts() -> io::Result<()> {
+    unshare(UnshareFlags::NEWNS)?;
+    Ok(mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?)
+}
+
 /// Only /proc is cut off from the machine: other mounts keep their propagation (mount_namespaces(7), «Shared subtrees»).
 fn mount_own_proc() -> io::Result<()> {
     unshare(UnshareFlags::NEWNS)?;

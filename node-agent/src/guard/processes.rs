@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::container::Container;
 use super::engine::{Engine, Heritage, News, Start};
 use super::options::GuardOptions;
+use super::scratch::Scratch;
 use super::server::OpenError;
 use super::sources::{Source, Sources};
 use super::{lock, logs, namespace, procfs, spawn};
@@ -34,6 +35,7 @@ pub(super) struct Processes {
     containers: BTreeMap<Slot, Container>,
     /// Where each container's processes write; kept over restarts, so that one log thread serves them all.
     outputs: BTreeMap<Slot, PipeWriter>,
+    scratch: Scratch,
 }
 
 impl Engine for Processes {
@@ -55,6 +57,7 @@ impl Engine for Processes {
             },
             containers: BTreeMap::new(),
             outputs: BTreeMap::new(),
+            scratch: Scratch::open(&options.state_folder),
         };
         Ok((engine, Heritage::default()))
     }
@@ -82,7 +85,9 @@ impl Engine for Processes {
         let Some(output) = self.outputs.get(slot) else {
             return Err(SpawnFailure::Transient("no pipe for its output".into()));
         };
-        let spawned = spawn::spawn(&self.options, self.setting, workload, spec, output, again)?;
+        let scratch = self.scratch.of(&self.options.state_folder, workload);
+        let spawned =
+            spawn::spawn(&self.options, self.setting, workload, spec, output, again, scratch.as_deref())?;
         let container = Container::new(spawned).map_err(transient("its process cannot be watched"))?;
         self.containers.insert(slot.clone(), container);
         Ok(Start::Pending)
@@ -97,6 +102,7 @@ impl Engine for Processes {
     fn observe(&mut self, event: &RuntimeEvent) {
         if event.kind.is_terminal() {
             self.outputs.retain(|slot, _| slot.replica != event.replica);
+            self.scratch.remove(&self.options.state_folder, &event.replica);
         }
     }
 

@@ -14,7 +14,7 @@ use rustix::process::setsid;
 use self::agent::Agents;
 use super::engine::{Engine, Heritage, News, Start};
 use super::lock::{self, LockError};
-use super::messages::{Answer, FromGuard};
+use super::messages::Answer;
 use super::options::GuardOptions;
 use super::socket;
 use super::sources::{Source, Sources};
@@ -155,6 +155,10 @@ impl<E: Engine> Server<E> {
                     self.feed(|supervisor, now, out| supervisor.handle_spawned(now, &slot, pid, out));
                 }
                 News::Running(slot) => self.feed(|supervisor, _, out| supervisor.handle_running(&slot, out)),
+                News::Unready(slot, why) => {
+                    let message = format!("container {:?}: {why}", self.container_name(&slot));
+                    self.feed(|supervisor, _, out| supervisor.handle_unready(&slot, message, out));
+                }
                 News::NotRunnable(slot, why) => {
                     let message = format!("container {:?}: {why}", self.container_name(&slot));
                     self.feed(|supervisor, _, out| supervisor.handle_not_runnable(&slot, message, out));
@@ -178,7 +182,7 @@ impl<E: Engine> Server<E> {
                 Action::Signal(slot, signal) => self.engine.signal(&slot, signal),
                 Action::Event(event) => {
                     self.engine.observe(&event);
-                    self.agents.tell(&FromGuard::Event(event));
+                    self.agents.tell_event(event);
                 }
                 Action::StopProven(waiter) => self.agents.answer_waiter(waiter, Answer::Stopped(Ok(()))),
             }

@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FRESH;
@@ -21,6 +21,7 @@ use uuid::Uuid;
 use super::init::{self, Launch};
 use super::line::Line;
 use super::options::GuardOptions;
+use super::setup::Setup;
 use super::{encode, left, namespace};
 use crate::runtime::supervisor::SpawnFailure;
 
@@ -31,6 +32,10 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 /// Environment variable with the [`replica_label`] of what runs.
 pub(crate) const ENV_REPLICA: &str = "CODECO_REPLICA";
+
+pub(super) const ENV_NODE: &str = "CODECO_NODE";
+/// Variables that the guard sets whatever a manifest says, beside those that no manifest may name.
+pub(super) const GUARDS_OWN: [&str; 4] = ["CODECO_GUARD", ENV_REPLICA, "CODECO_CONTAINER", ENV_NODE];
 
 /// How processes name their replica in `CODECO_REPLICA`: `<app uid>/<service>-<index>`.
 #[must_use]
@@ -76,6 +81,7 @@ pub(super) fn spawn(
     container: &ContainerSpec,
     output: &PipeWriter,
     again: bool,
+    scratch: Option<&Path>,
 ) -> Result<Spawned, SpawnFailure> {
     let transient = |what: &'static str| {
         move |error: io::Error| {
@@ -94,8 +100,16 @@ pub(super) fn spawn(
     let launch = Launch {
         command: container.command.iter().chain(&container.args).cloned().collect(),
         environment: environment(options, setting.mark, workload, container, again),
-        left: left.as_ref().map(|file| file.as_os_str().as_encoded_bytes().to_vec()),
+        left: left.as_deref().map(bytes_of),
         lease: needs_lease.then_some(setting.lease),
+    };
+    let setup = Setup {
+        pod_spec_json: workload.spec.pod_spec_json.clone(),
+        container: container.name.clone(),
+        working_dir: container.working_dir.clone(),
+        grace: workload.spec.stop_grace,
+        node_folder: options.state_folder.parent().map(bytes_of).unwrap_or_default(),
+        scratch: scratch.map(bytes_of).unwrap_or_default(),
     };
     let mut command = Command::new(shim);
     command
@@ -104,16 +118,16 @@ pub(super) fn spawn(
         .env_clear()
         .env(ENV_INIT, setting.mark.to_string())
         .stdin(OwnedFd::from(theirs))
-        .stdout(in_memory(&launch).map_err(transient("no file in memory"))?)
+        .stdout(in_memory(&launch, &setup).map_err(transient("no file in memory"))?)
         .stderr(output.try_clone().map_err(transient("no pipe for its output"))?)
         .process_group(0);
-    if let Some(folder) = &container.working_dir {
-        if !std::path::Path::new(folder).is_dir() {
-            return Err(SpawnFailure::Permanent(cut(format!(
-                "container {:?}: its working directory {folder:?} is no directory on this node",
-                container.name
-            ))));
-        }
+    // For the init of an earlier version, which a rollback puts on the disk.
+    if let Some(folder) = container
+        .working_dir
+        .as_deref()
+        .map(Path::new)
+        .filter(|folder| folder.is_absolute() && folder.is_dir())
+    {
         command.current_dir(folder);
     }
     let own_namespace = setting.namespaces && !shares_pids(&workload.spec.pod_spec_json);
@@ -122,10 +136,15 @@ pub(super) fn spawn(
     Ok(Spawned { init, line, needs_lease, left })
 }
 
+fn bytes_of(path: &Path) -> Vec<u8> {
+    path.as_os_str().as_encoded_bytes().to_vec()
+}
+
 /// A file and no pipe: a long launch would fill that, and the guard must not wait.
-fn in_memory(launch: &Launch) -> io::Result<File> {
+fn in_memory(launch: &Launch, setup: &Setup) -> io::Result<File> {
     let file = File::from(memfd_create("launch", MemfdFlags::CLOEXEC)?);
-    file.write_all_at(&encode(launch).map_err(io::Error::other)?, 0)?;
+    let frames = [encode(launch).map_err(io::Error::other)?, encode(setup).map_err(io::Error::other)?];
+    file.write_all_at(&frames.concat(), 0)?;
     Ok(file)
 }
 
@@ -182,7 +201,7 @@ fn environment(
         ("CODECO_CONTAINER", container.name.clone()),
         ("CODECO_INDEX", workload.replica.index.to_string()),
         ("CODECO_FENCING_TOKEN", workload.token.to_string()),
-        ("CODECO_NODE", options.node.clone()),
+        (ENV_NODE, options.node.clone()),
     ]);
     if again && let Some(fresh) = all.get_mut(ENV_CHECKPOINT_FRESH) {
         // It has run since.

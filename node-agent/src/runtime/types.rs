@@ -104,7 +104,7 @@ pub struct RuntimeEvent {
     pub kind: RuntimeEventKind,
 }
 
-/// What happened to a replica.
+/// What happened to a replica. Append only: guard and agent may be of different versions.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum RuntimeEventKind {
     /// A container's process exists.
@@ -114,7 +114,7 @@ pub enum RuntimeEventKind {
         /// Its main process; `None` where the runtime has none.
         pid: Option<u32>,
     },
-    /// Every container runs its own program for the first time.
+    /// Every container runs its own program, and its probes pass.
     Ready,
     /// A container's main process ended.
     Exited {
@@ -156,6 +156,11 @@ pub enum RuntimeEventKind {
         /// Why.
         message: String,
     },
+    /// A probe of a container fails, or the container cannot be started for now.
+    Unready {
+        /// Which container, and why.
+        message: String,
+    },
 }
 
 impl RuntimeEventKind {
@@ -173,6 +178,7 @@ impl RuntimeEventKind {
             | Self::Ready
             | Self::Exited { .. }
             | Self::Restarting { .. }
+            | Self::Unready { .. }
             | Self::Leaving { .. } => false,
         }
     }

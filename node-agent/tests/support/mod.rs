@@ -137,6 +137,17 @@ pub fn script(service: &str, text: &str) -> Workload {
     }
 }
 
+/// A replica made of a pod spec, as a home makes it.
+pub fn of_pod(service: &str, pod: &serde_json::Value) -> Workload {
+    let manifest = serde_json::json!({
+        "apiVersion": codeco_protocol::api::API_VERSION, "kind": "CodecoApp", "metadata": {"name": "trial"},
+        "spec": {"codecoapp-msspec": [{"serviceName": service, "podspec": pod}]},
+    });
+    let app = codeco_protocol::api::load_manifests("trial.json", &manifest.to_string()).unwrap().remove(0);
+    let spec = app.resolve(1).unwrap().services.remove(0).workload;
+    Workload { replica: replica(service), token: token(1), spec }
+}
+
 /// Runs until it is killed, with a child of its own.
 pub const FOREVER: &str = "sleep 1000 & sleep 1000";
 
@@ -155,6 +166,17 @@ pub async fn wait_for(events: &mut Events, wanted: impl Fn(&RuntimeEvent) -> boo
 
 pub async fn wait_for_kind(events: &mut Events, of: &ReplicaId, kind: &RuntimeEventKind) {
     wait_for(events, |event| event.replica == *of && event.kind == *kind).await;
+}
+
+/// Why a replica is not ready, as it is told next.
+pub async fn wait_for_unready(events: &mut Events, of: &ReplicaId) -> String {
+    loop {
+        if let RuntimeEventKind::Unready { message } =
+            wait_for(events, |event| event.replica == *of).await.kind
+        {
+            return message;
+        }
+    }
 }
 
 pub async fn wait_for_end(events: &mut Events, of: &ReplicaId) -> RuntimeEventKind {

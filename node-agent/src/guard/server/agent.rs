@@ -12,11 +12,11 @@ use uuid::Uuid;
 use super::{Engine, Server};
 use crate::guard::codec::{FRAME_LEN_MAX, encode};
 use crate::guard::connection::{Connection, ConnectionError};
-use crate::guard::messages::{Answer, FromGuard, Request, RequestBody, VERSION};
+use crate::guard::messages::{Answer, FromGuard, HELLO_KNOWS_UNREADY, Request, RequestBody, VERSION};
 use crate::guard::socket::peer_is_trusted;
 use crate::guard::sources::{Source, Sources};
 use crate::runtime::supervisor::Supervisor;
-use crate::runtime::{StartError, Unavailable};
+use crate::runtime::{RuntimeEvent, RuntimeEventKind, StartError, Unavailable};
 
 /// Largest workload: its description has to fit a message.
 const WORKLOAD_LEN_MAX: usize = FRAME_LEN_MAX / 2;
@@ -28,6 +28,7 @@ pub(super) struct Agents {
     instance: u128,
     /// In charge.
     agent: Option<Connection>,
+    knows_unready: bool,
     /// Has not said hello yet. A newer one takes its place.
     newcomer: Option<Connection>,
     /// Who waits for a proven stop: number given to the supervisor, id of the request. Of the agent in charge.
@@ -42,6 +43,7 @@ impl Agents {
         Self {
             instance: Uuid::new_v4().as_u128(),
             agent: None,
+            knows_unready: false,
             newcomer: None,
             waiters: BTreeMap::new(),
             waiter_count: 0,
@@ -81,6 +83,7 @@ impl Agents {
                 let body = Answer::Welcome { version: VERSION, instance: self.instance, pid };
                 if newcomer.send(&FromGuard::Answer { id, body }).is_ok() {
                     self.take_over(newcomer);
+                    self.knows_unready = id >= HELLO_KNOWS_UNREADY;
                 }
             }
             Ok(Some(Request { id, .. })) => {
@@ -126,6 +129,14 @@ impl Agents {
         {
             self.drop_agent(&error);
         }
+    }
+
+    pub(super) fn tell_event(&mut self, mut event: RuntimeEvent) {
+        if !self.knows_unready && matches!(event.kind, RuntimeEventKind::Unready { .. }) {
+            // An earlier agent takes this for a replica that is not ready.
+            event.kind = RuntimeEventKind::Started { container: String::new(), pid: None };
+        }
+        self.tell(&FromGuard::Event(event));
     }
 
     fn answer(&mut self, id: u64, body: Answer) {

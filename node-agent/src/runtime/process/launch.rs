@@ -14,7 +14,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ProcessOptions;
-use crate::guard::messages::{Answer, FromGuard, Request, RequestBody, VERSION};
+use crate::guard::messages::{Answer, FromGuard, HELLO_KNOWS_UNREADY, Request, RequestBody, VERSION};
 use crate::guard::{EXIT_LOCKED, FRAME_LEN_MAX, GuardOptions, READY_LINE, decode, encode, socket};
 
 /// How long finding or starting a guard may take. A new guard first kills what a former one has left.
@@ -163,7 +163,7 @@ enum HelloError {
 
 async fn say_hello(stream: UnixStream) -> Result<Guard, HelloError> {
     let mut guard = Guard { stream, buffer: Vec::new(), instance: 0 };
-    let hello = Request { id: 0, body: RequestBody::Hello { version: VERSION } };
+    let hello = Request { id: HELLO_KNOWS_UNREADY, body: RequestBody::Hello { version: VERSION } };
     guard.send(&hello).await.map_err(HelloError::Closed)?;
     match guard.receive().await.map_err(HelloError::Closed)? {
         FromGuard::Answer { body: Answer::Welcome { instance, .. }, .. } => Ok(Guard { instance, ..guard }),

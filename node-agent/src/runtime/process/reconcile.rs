@@ -29,9 +29,8 @@ impl Told {
             RuntimeEventKind::Finished => ReplicaPhase::Finished,
             RuntimeEventKind::Failed { message } => ReplicaPhase::Failed { message: message.clone() },
             RuntimeEventKind::LeaseExpired => ReplicaPhase::LeaseExpired,
-            RuntimeEventKind::Exited { .. }
-            | RuntimeEventKind::Restarting { .. }
-            | RuntimeEventKind::Leaving { .. } => return,
+            RuntimeEventKind::Restarting { .. } | RuntimeEventKind::Unready { .. } => ReplicaPhase::Starting,
+            RuntimeEventKind::Exited { .. } | RuntimeEventKind::Leaving { .. } => return,
             RuntimeEventKind::Stopped | RuntimeEventKind::Lost { .. } | RuntimeEventKind::Rejected { .. } => {
                 self.0.remove(&event.replica);
                 return;
@@ -67,6 +66,11 @@ impl Told {
                 ReplicaPhase::LeaseExpired => RuntimeEventKind::LeaseExpired,
                 ReplicaPhase::Running if matches!(known, None | Some(ReplicaPhase::Starting)) => {
                     RuntimeEventKind::Ready
+                }
+                ReplicaPhase::Starting | ReplicaPhase::BackingOff
+                    if known == Some(&ReplicaPhase::Running) =>
+                {
+                    RuntimeEventKind::Unready { message: "it is not ready any more".into() }
                 }
                 _ => return None,
             };

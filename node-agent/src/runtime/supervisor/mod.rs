@@ -4,8 +4,8 @@
 //! [`Supervisor::handle_time`] at [`Supervisor::deadline`]. Its duties:
 //! - An [`Action::Spawn`] MUST be answered by [`Supervisor::handle_spawned`] or
 //!   [`Supervisor::handle_spawn_failed`].
-//! - After `handle_spawned`, [`Supervisor::handle_running`] or [`Supervisor::handle_not_runnable`] at most once,
-//!   then exactly one [`Supervisor::handle_exited`] and, once nothing that the container has started is left,
+//! - After `handle_spawned`, [`Supervisor::handle_not_runnable`], or [`Supervisor::handle_running`] and
+//!   [`Supervisor::handle_unready`] any number of times, then exactly one [`Supervisor::handle_exited`] and, once nothing that the container has started is left,
 //!   exactly one [`Supervisor::handle_gone`]. The shell MUST kill what the main process leaves behind.
 //! - An [`Action::Signal`] MUST reach everything the container has started.
 
@@ -235,14 +235,19 @@ impl Supervisor {
         self.with(slot, out, |replica, out| replica.handle_spawn_failed(now, slot.container, failure, out));
     }
 
-    /// The container's process runs the container's own program.
+    /// The container runs its own program, and its probes pass.
     pub(crate) fn handle_running(&mut self, slot: &Slot, out: &mut Vec<Action>) {
         self.with(slot, out, |replica, out| replica.handle_running(slot.container, out));
     }
 
-    /// The container's program cannot be run, and never will.
+    /// A probe of the container fails.
+    pub(crate) fn handle_unready(&mut self, slot: &Slot, message: String, out: &mut Vec<Action>) {
+        self.with(slot, out, |replica, out| replica.handle_unready(slot.container, message, out));
+    }
+
+    /// The node lacks something that the container needs, such as its program. Time may mend that, or another node.
     pub(crate) fn handle_not_runnable(&mut self, slot: &Slot, message: String, out: &mut Vec<Action>) {
-        self.with(slot, out, |replica, out| replica.end(Cause::Failed(message), Signal::Kill, out));
+        self.with(slot, out, |replica, out| replica.handle_not_runnable(slot.container, message, out));
     }
 
     /// The container's main process ended.

@@ -7,6 +7,9 @@ use super::back_off::BackOff;
 use super::{Action, Signal, Slot, SpawnFailure, is_fenced};
 use crate::runtime::{Exit, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
+/// Starts in a row that a node lacks something for, some 13 s of back-off, after which another node is to try.
+const FAILED_STARTS_MAX: u32 = 8;
+
 /// Why a replica ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Cause {
@@ -14,6 +17,7 @@ pub(super) enum Cause {
     Failed(String),
     LeaseExpired,
     Stopped,
+    Rejected(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +35,7 @@ enum State {
 enum ContainerState {
     /// The shell has been asked for a process.
     Spawning,
-    /// The process exists but does not run the container's program yet.
+    /// The process exists but does not run the container's program yet, or a probe does not pass.
     Starting,
     Running,
     /// The main process ended; what it left behind is being killed.
@@ -47,6 +51,10 @@ struct Container {
     pid: Option<u32>,
     since: BootTime,
     back_off: BackOff,
+    /// Why the present start has not come to its program.
+    lack: Option<String>,
+    /// Such starts in a row.
+    failed_starts: u32,
 }
 
 #[derive(Debug)]
@@ -67,6 +75,8 @@ impl Replica {
             pid: None,
             since: now,
             back_off: BackOff::default(),
+            lack: None,
+            failed_starts: 0,
         };
         let containers: Vec<Container> = workload.spec.containers.iter().map(spawning).collect();
         let replica = Self {
@@ -87,9 +97,9 @@ impl Replica {
         matches!(self.state, State::Over(_))
     }
 
-    /// Whether it is over because it was told to stop.
+    /// Whether it is over and no longer this node's.
     pub(super) fn is_stopped(&self) -> bool {
-        self.state == State::Over(Cause::Stopped)
+        matches!(self.state, State::Over(Cause::Stopped | Cause::Rejected(_)))
     }
 
     /// Whether the end of the lease still has something to kill here.
@@ -133,18 +143,19 @@ impl Replica {
     /// Stops it with its grace; a replica that ends for another reason becomes a stopped one.
     pub(super) fn stop(&mut self, now: BootTime, out: &mut Vec<Action>) {
         match &mut self.state {
-            State::Alive => {
-                let kill_at = Some(now + self.workload.spec.stop_grace);
-                self.state = State::Ending { cause: Cause::Stopped, kill_at };
-                self.signal_all(Signal::Terminate, out);
-                self.finish_if_gone(out);
-            }
+            State::Alive => self.end_with_grace(now, Cause::Stopped, out),
             State::Ending { cause, .. } => *cause = Cause::Stopped,
             State::Over(cause) => {
                 *cause = Cause::Stopped;
                 out.push(self.event(RuntimeEventKind::Stopped));
             }
         }
+    }
+
+    fn end_with_grace(&mut self, now: BootTime, cause: Cause, out: &mut Vec<Action>) {
+        self.state = State::Ending { cause, kill_at: Some(now + self.workload.spec.stop_grace) };
+        self.signal_all(Signal::Terminate, out);
+        self.finish_if_gone(out);
     }
 
     /// Ends it for `cause`, unless it is ending already; a kill overrides a grace.
@@ -171,7 +182,7 @@ impl Replica {
         container.since = now;
         let container = self.name(index);
         out.push(self.event(RuntimeEventKind::Started { container, pid }));
-        // It was told to end while its process was being made: that signal found nobody.
+        // It was told to end while its process was being made: that signal may have found nobody.
         if let State::Ending { kill_at, .. } = self.state {
             let signal = if kill_at.is_some() { Signal::Terminate } else { Signal::Kill };
             out.push(Action::Signal(self.slot(index), signal));
@@ -200,38 +211,60 @@ impl Replica {
         if container.state == ContainerState::Starting {
             container.state = ContainerState::Running;
         }
-        let started = |c: &Container| !matches!(c.state, ContainerState::Spawning | ContainerState::Starting);
-        if !self.ready && self.state == State::Alive && self.containers.iter().all(started) {
+        if !self.ready && self.state == State::Alive && self.containers.iter().all(Container::is_well) {
             self.ready = true;
             out.push(self.event(RuntimeEventKind::Ready));
         }
+    }
+
+    pub(super) fn handle_unready(&mut self, index: usize, message: String, out: &mut Vec<Action>) {
+        let Some(container) = self.containers.get_mut(index).filter(|_| self.state == State::Alive) else {
+            return;
+        };
+        if container.state == ContainerState::Running {
+            container.state = ContainerState::Starting;
+        }
+        self.ready = false;
+        out.push(self.event(RuntimeEventKind::Unready { message }));
+    }
+
+    pub(super) fn handle_not_runnable(&mut self, index: usize, message: String, out: &mut Vec<Action>) {
+        // Its other containers may have done work that must not be done again.
+        if self.workload.spec.restart == RestartPolicy::Never && self.containers.len() > 1 {
+            return self.end(Cause::Failed(message), Signal::Kill, out);
+        }
+        if let Some(container) = self.containers.get_mut(index) {
+            container.lack = Some(message.clone());
+        }
+        self.handle_unready(index, message, out);
     }
 
     pub(super) fn handle_exited(&mut self, index: usize, exit: Exit, out: &mut Vec<Action>) {
         let Some(container) = self.containers.get_mut(index) else { return };
         container.state = ContainerState::Draining(exit);
         container.pid = None;
-        let container = self.name(index);
-        out.push(self.event(RuntimeEventKind::Exited { container, exit }));
+        // An exit status would hide what is lacking.
+        if container.lack.is_none() {
+            let container = self.name(index);
+            out.push(self.event(RuntimeEventKind::Exited { container, exit }));
+        }
     }
 
     pub(super) fn handle_gone(&mut self, now: BootTime, index: usize, out: &mut Vec<Action>) {
         let Some(container) = self.containers.get_mut(index) else { return };
         let ContainerState::Draining(exit) = container.state else { return };
         container.state = ContainerState::Over(exit);
-        if self.state == State::Alive {
-            let again = match self.workload.spec.restart {
-                RestartPolicy::Always => true,
-                RestartPolicy::OnFailure => !exit.success(),
-                RestartPolicy::Never => false,
-            };
-            if again {
-                self.restart(now, index, out);
-            } else {
-                self.conclude(out);
-            }
-        } else {
-            self.finish_if_gone(out);
+        let lack = container.lack.take();
+        container.failed_starts = if lack.is_some() { container.failed_starts + 1 } else { 0 };
+        let gives_up = container.failed_starts >= FAILED_STARTS_MAX;
+        if self.state != State::Alive {
+            return self.finish_if_gone(out);
+        }
+        match (lack, self.workload.spec.restart) {
+            (Some(lack), _) if gives_up => self.end_with_grace(now, Cause::Rejected(lack), out),
+            (Some(_), _) | (None, RestartPolicy::Always) => self.restart(now, index, out),
+            (None, RestartPolicy::OnFailure) if !exit.success() => self.restart(now, index, out),
+            (None, RestartPolicy::OnFailure | RestartPolicy::Never) => self.conclude(out),
         }
     }
 
@@ -274,6 +307,7 @@ impl Replica {
             Cause::Failed(message) => RuntimeEventKind::Failed { message: message.clone() },
             Cause::LeaseExpired => RuntimeEventKind::LeaseExpired,
             Cause::Stopped => RuntimeEventKind::Stopped,
+            Cause::Rejected(message) => RuntimeEventKind::Rejected { message: message.clone() },
         };
         self.state = State::Over(cause);
         out.push(self.event(kind));
@@ -285,12 +319,12 @@ impl Replica {
                 ContainerState::Waiting(_) => {
                     self.containers[index].state = ContainerState::Over(Exit::Code(0));
                 }
-                ContainerState::Starting | ContainerState::Running => {
+                // A start may take long, and must not come to its program then.
+                ContainerState::Spawning | ContainerState::Starting | ContainerState::Running => {
                     out.push(Action::Signal(self.slot(index), signal));
                 }
-                // The shell kills what is left of a draining one, and a process that does not exist yet gets its
-                // signal when it does.
-                ContainerState::Spawning | ContainerState::Draining(_) | ContainerState::Over(_) => {}
+                // The shell kills what is left of a draining one.
+                ContainerState::Draining(_) | ContainerState::Over(_) => {}
             }
         }
     }
@@ -310,7 +344,7 @@ impl Replica {
             State::Over(Cause::Finished) => ReplicaPhase::Finished,
             State::Over(Cause::Failed(message)) => ReplicaPhase::Failed { message: message.clone() },
             State::Over(Cause::LeaseExpired) => ReplicaPhase::LeaseExpired,
-            State::Over(Cause::Stopped) | State::Ending { .. } => ReplicaPhase::Stopping,
+            State::Over(Cause::Stopped | Cause::Rejected(_)) | State::Ending { .. } => ReplicaPhase::Stopping,
             State::Alive => {
                 let waits = |c: &Container| matches!(c.state, ContainerState::Waiting(_));
                 if self.containers.iter().any(waits) {
@@ -342,6 +376,15 @@ impl Replica {
 }
 
 impl Container {
+    /// Whether it serves, or has done its work.
+    fn is_well(&self) -> bool {
+        match self.state {
+            ContainerState::Running => true,
+            ContainerState::Draining(exit) | ContainerState::Over(exit) => exit.success(),
+            ContainerState::Spawning | ContainerState::Starting | ContainerState::Waiting(_) => false,
+        }
+    }
+
     fn waits_until(&self) -> Option<BootTime> {
         match self.state {
             ContainerState::Waiting(until) => Some(until),

@@ -220,3 +220,45 @@ fn stop_never_reaches_a_replica_that_ended_and_was_replaced() {
     });
     assert_eq!(trial.phase(), Some(ReplicaPhase::Starting));
 }
+
+#[test]
+fn replica_is_ready_only_while_every_container_serves() {
+    let mut trial = Trial::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 2));
+    let (first, second) = (trial.slot(0), trial.slot(1));
+    let out = trial.tell(|s, out| s.handle_unready(&first, "why".into(), out));
+    assert_eq!(kinds(&out), [RuntimeEventKind::Unready { message: "why".into() }]);
+    assert_eq!(trial.phase(), Some(ReplicaPhase::Starting));
+    assert_eq!(kinds(&trial.tell(|s, out| s.handle_running(&first, out))), [RuntimeEventKind::Ready]);
+
+    trial.tell(|s, out| s.handle_unready(&first, "why".into(), out));
+    trial.tell(|s, out| s.handle_exited(&second, Exit::Code(1), out));
+    trial.tell(|s, out| s.handle_gone(at(1), &second, out));
+    assert_eq!(trial.tell(|s, out| s.handle_running(&first, out)), [], "the second waits for its restart");
+}
+
+#[test]
+fn start_that_the_node_lacks_something_for_is_tried_eight_times_and_then_left_to_another_node() {
+    for restart in [RestartPolicy::Always, RestartPolicy::Never] {
+        let workload = workload(PartitionPolicy::Autonomous, restart, 1);
+        let mut trial = Trial { supervisor: Supervisor::default(), replica: workload.replica.clone() };
+        trial.tell(|s, out| s.handle_start(T0, workload, out).unwrap());
+        let (slot, mut now) = (trial.slot(0), T0);
+        for tries in 1..=8 {
+            let out = trial.tell(|s, out| {
+                s.handle_spawned(now, &slot, None, &mut Vec::new());
+                s.handle_not_runnable(&slot, "no program".into(), out);
+                s.handle_exited(&slot, Exit::Code(127), out);
+                s.handle_gone(now, &slot, out);
+            });
+            let [RuntimeEventKind::Unready { .. }, then] = &kinds(&out)[..] else { panic!("{out:?}") };
+            assert_eq!(
+                *then == RuntimeEventKind::Rejected { message: "no program".into() },
+                tries == 8,
+                "{then:?}"
+            );
+            now = trial.supervisor.deadline().unwrap_or(now);
+            trial.tell(|s, out| s.handle_time(now, out));
+        }
+        assert_eq!((trial.phase(), now), (None, at(12_700)));
+    }
+}

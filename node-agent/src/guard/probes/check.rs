@@ -1,0 +1,125 @@
+//! One check of a probe, with its deadline.
+
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use codeco_protocol::api::{Check, Probe};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
+use tonic::codegen::http::uri::PathAndQuery;
+
+use crate::guard::setup::Surroundings;
+
+/// Processes share the network of their node.
+const OWN_HOST: &str = "127.0.0.1";
+const MESSAGE_LEN_MAX: usize = 300;
+
+/// Why the check fails, if it does.
+pub(super) fn run(probe: &Probe, surroundings: &Surroundings) -> Result<(), String> {
+    let timeout = probe.timeout;
+    let outcome = match &probe.check {
+        Check::Exec(words) => exec(words, surroundings, timeout),
+        Check::Http { tls, host, port, path, headers } => {
+            let (scheme, host) = (if *tls { "https" } else { "http" }, host.as_deref().unwrap_or(OWN_HOST));
+            let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+            let url = format!("{scheme}://{host}:{port}/{}", path.trim_start_matches('/'));
+            http(&url, headers, timeout).map_err(|why| format!("{url}: {why}"))
+        }
+        Check::Tcp { host, port } => tcp(host.as_deref().unwrap_or(OWN_HOST), *port, timeout)
+            .map_err(|why| format!("port {port}: {why}")),
+        Check::Grpc { port, service } => {
+            grpc(*port, service, timeout).map_err(|why| format!("port {port}: {why}"))
+        }
+    };
+    outcome.map_err(|why| why[..why.floor_char_boundary(MESSAGE_LEN_MAX)].to_owned())
+}
+
+fn late(timeout: Duration) -> String {
+    format!("no answer within {} s", timeout.as_secs())
+}
+
+fn exec(words: &[String], surroundings: &Surroundings, timeout: Duration) -> Result<(), String> {
+    let (program, arguments) = words.split_first().ok_or("it has no command")?;
+    let mut command = surroundings.command(program);
+    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut child = command.spawn().map_err(|error| format!("{program} cannot be run: {error}"))?;
+    let pid = Pid::from_child(&child);
+    let ended = pidfd_open(pid, PidfdFlags::empty()).and_then(|process| {
+        let time_max = Timespec::try_from(timeout).ok();
+        rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], time_max.as_ref()))
+    });
+    // It is not reaped yet, so the number is still its own.
+    let _ = kill_process_group(pid, Signal::KILL);
+    let _ = child.kill();
+    match child.wait().map_err(|error| error.to_string())? {
+        status if status.success() => Ok(()),
+        _ if ended == Ok(0) => Err(format!("{program}: {}", late(timeout))),
+        status => Err(format!("{program} ended with {status}")),
+    }
+}
+
+fn http(url: &str, headers: &[(String, String)], timeout: Duration) -> Result<(), String> {
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    // A kubelet checks no certificate either: none is made out to the address of a replica.
+    let tls = ureq::tls::TlsConfig::builder()
+        .disable_verification(true)
+        .unversioned_rustls_crypto_provider(provider);
+    let config = ureq::Agent::config_builder().timeout_global(Some(timeout)).proxy(None).max_redirects(0);
+    let agent = config.http_status_as_error(false).tls_config(tls.build()).build().new_agent();
+    let request = headers.iter().fold(agent.get(url), |request, (name, value)| request.header(name, value));
+    match request.call().map(|response| response.status().as_u16()) {
+        Ok(200..400) => Ok(()),
+        Ok(status) => Err(format!("status {status}")),
+        Err(ureq::Error::Timeout(_)) => Err(late(timeout)),
+        Err(ureq::Error::Io(error)) => Err(error.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+fn tcp(host: &str, port: u16, timeout: Duration) -> Result<(), String> {
+    let address = (host, port).to_socket_addrs().map_err(|error| format!("{host}: {error}"))?.next();
+    let address = address.ok_or_else(|| format!("{host} has no address"))?;
+    TcpStream::connect_timeout(&address, timeout).map(drop).map_err(|error| error.to_string())
+}
+
+/// Messages of `grpc.health.v1` (github.com/grpc/grpc, doc/health-checking.md).
+#[derive(Clone, PartialEq, prost::Message)]
+struct HealthCheckRequest {
+    #[prost(string, tag = "1")]
+    service: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct HealthCheckResponse {
+    #[prost(int32, tag = "1")]
+    status: i32,
+}
+
+const SERVING: i32 = 1;
+
+fn grpc(port: u16, service: &str, timeout: Duration) -> Result<(), String> {
+    let ask = async {
+        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{OWN_HOST}:{port}"));
+        let channel = endpoint.map_err(|error| error.to_string())?.connect().await;
+        let mut client =
+            tonic::client::Grpc::new(channel.map_err(|error| format!("no connection: {error}"))?);
+        client.ready().await.map_err(|error| error.to_string())?;
+        let request = tonic::Request::new(HealthCheckRequest { service: service.to_owned() });
+        let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
+        let codec = tonic_prost::ProstCodec::<HealthCheckRequest, HealthCheckResponse>::default();
+        match client.unary(request, path, codec).await.map(|answer| answer.into_inner().status) {
+            Ok(SERVING) => Ok(()),
+            Ok(status) => Err(format!("it is not serving (status {status})")),
+            Err(status) => Err(format!("{:?}: {}", status.code(), status.message())),
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| error.to_string())?;
+    runtime
+        .block_on(async { tokio::time::timeout(timeout, ask).await })
+        .unwrap_or_else(|_| Err(late(timeout)))
+}

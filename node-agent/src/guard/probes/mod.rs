@@ -1,0 +1,94 @@
+//! The probes of one container, as its init asks them.
+
+mod check;
+mod rules;
+
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::os::unix::net::UnixStream;
+use std::thread::{self, JoinHandle};
+
+use codeco_protocol::api::{Check, Probe, ProbeKind};
+use codeco_protocol::units::BootTime;
+
+use super::line::Line;
+use super::setup::Surroundings;
+use rules::Rules;
+pub(super) use rules::Verdict;
+
+/// The number of a probe, and why its check has failed.
+type Outcome = (u8, Result<(), String>);
+
+/// Each check has a thread of its own: whatever it waits for, the init must see a lease end.
+pub(super) struct Probes {
+    rules: Rules,
+    surroundings: Surroundings,
+    outcomes: Line,
+    sender: UnixStream,
+    /// Threads that start a process.
+    commands: Vec<JoinHandle<()>>,
+}
+
+impl Probes {
+    pub(super) fn new(
+        now: BootTime,
+        probes: Vec<(ProbeKind, Probe)>,
+        surroundings: Surroundings,
+    ) -> io::Result<Self> {
+        let (ours, sender) = UnixStream::pair()?;
+        Ok(Self {
+            rules: Rules::new(now, probes),
+            surroundings,
+            outcomes: Line::new(ours)?,
+            sender,
+            commands: Vec::new(),
+        })
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.rules.is_ready()
+    }
+
+    /// Becomes readable when a check has ended.
+    pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.outcomes.fd()
+    }
+
+    pub(super) fn deadline(&self) -> Option<BootTime> {
+        self.rules.deadline()
+    }
+
+    /// Asks nothing more: the container is ending.
+    pub(super) fn stop(&mut self) {
+        self.rules.stop();
+    }
+
+    /// Whether a check may still start a process.
+    pub(super) fn may_spawn(&self) -> bool {
+        self.commands.iter().any(|thread| !thread.is_finished())
+    }
+
+    /// Takes in the checks that have ended, and begins those that are due.
+    pub(super) fn look(&mut self, now: BootTime) -> Vec<Verdict> {
+        let mut verdicts = Vec::new();
+        while let Some((number, outcome)) = self.outcomes.receive::<Outcome>() {
+            verdicts.extend(self.rules.handle_outcome(now, number, outcome));
+        }
+        self.commands.retain(|thread| !thread.is_finished());
+        for (number, probe) in self.rules.take_due(now) {
+            if self.begin(number, probe).is_err() {
+                self.rules.skip(now, number);
+            }
+        }
+        verdicts
+    }
+
+    fn begin(&mut self, number: u8, probe: Probe) -> io::Result<()> {
+        let (mut sender, surroundings) = (Line::new(self.sender.try_clone()?)?, self.surroundings.clone());
+        let is_command = matches!(probe.check, Check::Exec(_));
+        let ask = move || sender.send(&(number, check::run(&probe, &surroundings)));
+        let thread = thread::Builder::new().name("probe".into()).spawn(ask)?;
+        self.commands.extend(is_command.then_some(thread));
+        Ok(())
+    }
+}

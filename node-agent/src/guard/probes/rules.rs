@@ -1,0 +1,186 @@
+//! When probes are asked, and what their outcomes decide (kubernetes.io, «Liveness, Readiness, and Startup Probes»).
+
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+use std::time::Duration;
+
+use codeco_protocol::api::{Probe, ProbeKind};
+use codeco_protocol::units::{BootTime, Micros};
+
+/// Longest pause between two checks of readiness while a container is not ready. Kubernetes asks sooner then, too.
+const UNREADY_PERIOD_MAX: Duration = Duration::from_secs(1);
+
+/// What probes have decided about a container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::guard) enum Verdict {
+    Ready,
+    Unready(String),
+    /// It is to be ended, with this grace if the probe names one.
+    Unhealthy(String, Option<Micros>),
+}
+
+#[derive(Debug)]
+struct Asked {
+    kind: ProbeKind,
+    probe: Probe,
+    /// `None` while a check is under way, and when it is asked no more.
+    due: Option<BootTime>,
+    /// Outcomes in a row.
+    passed: u64,
+    failed: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Rules {
+    all: Vec<Asked>,
+    /// No startup probe holds the others back.
+    started: bool,
+    ready: bool,
+}
+
+fn micros(span: Duration) -> Micros {
+    Micros::from_secs(span.as_secs())
+}
+
+impl Rules {
+    pub(super) fn new(now: BootTime, probes: Vec<(ProbeKind, Probe)>) -> Self {
+        let has = |wanted| probes.iter().any(|(kind, _)| *kind == wanted);
+        let (started, ready) =
+            (!has(ProbeKind::Startup), !has(ProbeKind::Startup) && !has(ProbeKind::Readiness));
+        let asked = |(kind, probe): (_, Probe)| Asked {
+            kind,
+            due: Some(now + micros(probe.initial_delay)),
+            probe,
+            passed: 0,
+            failed: 0,
+        };
+        Self { all: probes.into_iter().map(asked).collect(), started, ready }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.ready
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.all.clear();
+    }
+
+    pub(super) fn deadline(&self) -> Option<BootTime> {
+        self.all
+            .iter()
+            .filter(|asked| self.started || asked.kind == ProbeKind::Startup)
+            .filter_map(|asked| asked.due)
+            .min()
+    }
+
+    /// The probes to ask now, each with its number. Each is due again after its outcome, or a skip.
+    pub(super) fn take_due(&mut self, now: BootTime) -> Vec<(u8, Probe)> {
+        let started = self.started;
+        let may = (0..).zip(&mut self.all).filter(|(_, asked)| started || asked.kind == ProbeKind::Startup);
+        may.filter_map(|(number, asked)| {
+            asked.due.take_if(|due| *due <= now).map(|_| (number, asked.probe.clone()))
+        })
+        .collect()
+    }
+
+    /// A check could not be begun, which says nothing of the container.
+    pub(super) fn skip(&mut self, now: BootTime, number: u8) {
+        if let Some(asked) = self.all.get_mut(usize::from(number)) {
+            asked.due = Some(now + micros(asked.probe.period));
+        }
+    }
+
+    pub(super) fn handle_outcome(
+        &mut self,
+        now: BootTime,
+        number: u8,
+        outcome: Result<(), String>,
+    ) -> Option<Verdict> {
+        let has_readiness = self.all.iter().any(|asked| asked.kind == ProbeKind::Readiness);
+        let asked = self.all.get_mut(usize::from(number))?;
+        (asked.passed, asked.failed) =
+            if outcome.is_ok() { (asked.passed + 1, 0) } else { (0, asked.failed + 1) };
+        let failure = outcome.err().filter(|_| asked.failed == asked.probe.failures);
+        let failure = failure.map(|why| format!("its {} fails: {why}", asked.kind.field()));
+        let was_ready = self.ready;
+        let mut period = asked.probe.period;
+        match (asked.kind, &failure) {
+            (ProbeKind::Readiness, _) => {
+                self.ready = failure.is_none() && (was_ready || asked.passed >= asked.probe.successes);
+                period = if self.ready { period } else { period.min(UNREADY_PERIOD_MAX) };
+            }
+            (_, Some(why)) => {
+                let verdict = Verdict::Unhealthy(why.clone(), asked.probe.grace.map(micros));
+                self.stop();
+                return Some(verdict);
+            }
+            (ProbeKind::Startup, None) if asked.passed > 0 => {
+                (self.started, self.ready) = (true, !has_readiness);
+                return self.ready.then_some(Verdict::Ready);
+            }
+            (ProbeKind::Startup | ProbeKind::Liveness, None) => {}
+        }
+        asked.due = Some(now + micros(period));
+        failure.map(Verdict::Unready).or((self.ready && !was_ready).then_some(Verdict::Ready))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::api::Check;
+
+    use super::*;
+
+    fn probe(delay: u64, successes: u64) -> Probe {
+        let (initial_delay, period) = (Duration::from_secs(delay), Duration::from_secs(10));
+        Probe {
+            check: Check::Exec(Vec::new()),
+            initial_delay,
+            period,
+            timeout: period,
+            successes,
+            failures: 2,
+            grace: None,
+        }
+    }
+
+    /// Answers each check as it is due, `+` passing: the second, the probe's number and the verdict of each.
+    fn play(probes: Vec<(ProbeKind, Probe)>, outcomes: &str) -> String {
+        let (mut rules, mut now) = (Rules::new(BootTime(0), probes), BootTime(0));
+        let (mut outcomes, mut told) = (outcomes.chars(), Vec::new());
+        while let Some(due) = rules.deadline() {
+            now = now.max(due);
+            for (number, _) in rules.take_due(now) {
+                let Some(outcome) = outcomes.next() else { return told.join(" ") };
+                let verdict = match rules.handle_outcome(
+                    now,
+                    number,
+                    if outcome == '+' { Ok(()) } else { Err("no".into()) },
+                ) {
+                    None => "",
+                    Some(Verdict::Ready) => ":ready",
+                    Some(Verdict::Unready(_)) => ":unready",
+                    Some(Verdict::Unhealthy(..)) => ":unhealthy",
+                };
+                told.push(format!("{}#{number}{verdict}", now.0 / 1_000_000));
+            }
+        }
+        told.join(" ")
+    }
+
+    #[test]
+    fn readiness_changes_only_with_its_thresholds_and_is_asked_sooner_while_unready() {
+        let told = play(vec![(ProbeKind::Readiness, probe(5, 2))], "+-++-+---++");
+        assert_eq!(told, "5#0 6#0 7#0 8#0:ready 18#0 28#0 38#0 48#0:unready 49#0 50#0 51#0:ready");
+    }
+
+    #[test]
+    fn startup_probe_holds_the_others_back_and_is_asked_no_more_once_it_has_passed() {
+        let probes = || vec![(ProbeKind::Startup, probe(0, 1)), (ProbeKind::Liveness, probe(0, 1))];
+        assert!(!Rules::new(BootTime(0), probes()).is_ready());
+        assert_eq!(play(probes(), "-++--+"), "0#0 10#0:ready 10#1 20#1 30#1:unhealthy");
+        assert_eq!(play(probes(), "--+"), "0#0 10#0:unhealthy");
+        let with_readiness = vec![(ProbeKind::Startup, probe(0, 1)), (ProbeKind::Readiness, probe(0, 1))];
+        assert_eq!(play(with_readiness, "++"), "0#0 0#1:ready");
+    }
+}

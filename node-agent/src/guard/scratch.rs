@@ -1,0 +1,47 @@
+//! Folders for `emptyDir` volumes: one for each run of a replica, removed when it has ended.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, thread};
+
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::workload::Workload;
+use uuid::Uuid;
+
+const FOLDER: &str = "scratch";
+
+/// Names are random: a run may begin while the folder of the one before is being removed.
+#[derive(Debug)]
+pub(super) struct Scratch(BTreeMap<ReplicaId, Uuid>);
+
+impl Scratch {
+    /// Removes what a former guard has left.
+    pub(super) fn open(state_folder: &Path) -> Self {
+        let left = fs::read_dir(state_folder.join(FOLDER)).into_iter().flatten().flatten();
+        remove_in_background(left.map(|entry| entry.path()).collect());
+        Self(BTreeMap::new())
+    }
+
+    /// The folder of a run that may need one. Its init makes it.
+    pub(super) fn of(&mut self, state_folder: &Path, workload: &Workload) -> Option<PathBuf> {
+        let name = workload
+            .spec
+            .pod_spec_json
+            .contains("emptyDir")
+            .then(|| *self.0.entry(workload.replica.clone()).or_insert_with(Uuid::new_v4));
+        name.map(|name| state_folder.join(FOLDER).join(name.to_string()))
+    }
+
+    pub(super) fn remove(&mut self, state_folder: &Path, replica: &ReplicaId) {
+        let folder = self.0.remove(replica).map(|name| state_folder.join(FOLDER).join(name.to_string()));
+        remove_in_background(folder.into_iter().collect());
+    }
+}
+
+/// What cannot be removed is left to the next guard.
+fn remove_in_background(folders: Vec<PathBuf>) {
+    if !folders.is_empty() {
+        let _ = thread::Builder::new()
+            .spawn(move || folders.iter().for_each(|folder| drop(fs::remove_dir_all(folder))));
+    }
+}

@@ -1,0 +1,154 @@
+//! What a pod spec asks of a process beside its command: variables, volumes, a user.
+//!
+//! A container's init prepares it, because files may keep a reader waiting, and the guard must not wait.
+
+mod user;
+mod variables;
+mod volumes;
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use bincode::{Decode, Encode};
+use codeco_protocol::api::{Check, Probe, ProbeKind, needs_kubernetes};
+use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
+use codeco_protocol::units::Micros;
+use serde_json::Value;
+
+use super::init::Launch;
+use super::{left, shim};
+use user::User;
+
+/// Follows a [`Launch`], where inits of earlier versions do not look. Guards of those send none.
+#[derive(Default, Encode, Decode)]
+pub(super) struct Setup {
+    pub(super) pod_spec_json: String,
+    pub(super) container: String,
+    pub(super) working_dir: Option<String>,
+    pub(super) grace: Micros,
+    /// Path of the agent's state folder, which holds secrets, config maps and claims.
+    pub(super) node_folder: Vec<u8>,
+    /// Path of the folder for this run's `emptyDir` volumes.
+    pub(super) scratch: Vec<u8>,
+}
+
+/// How a container's program and its probes are started.
+#[derive(Clone)]
+pub(super) struct Surroundings {
+    environment: BTreeMap<String, String>,
+    user: Option<User>,
+}
+
+impl Surroundings {
+    /// A command in a process group of its own.
+    pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new(program);
+        command.env_clear().envs(&self.environment).process_group(0);
+        if let Some(User { uid, gid }) = self.user {
+            command.uid(uid).gid(gid);
+        }
+        command
+    }
+}
+
+/// A container that is ready to be started.
+pub(super) struct Prepared {
+    /// Program and arguments.
+    pub(super) command: Vec<String>,
+    pub(super) surroundings: Surroundings,
+    /// The file that it writes for the next copy, as it sees it.
+    pub(super) left: Option<PathBuf>,
+    pub(super) probes: Vec<(ProbeKind, Probe)>,
+}
+
+/// Secrets, config maps and claims of one namespace: a folder each.
+struct NodeFiles<'a> {
+    folder: &'a Path,
+    namespace: &'a str,
+}
+
+impl NodeFiles<'_> {
+    /// `kind` is `secrets`, `configmaps` or `claims`.
+    fn folder_of(&self, kind: &str, name: &Value) -> Result<PathBuf, String> {
+        Ok(self.folder.join(kind).join(self.namespace).join(file_name(name)?))
+    }
+}
+
+/// A name out of a pod spec that stays within its folder.
+fn file_name(name: &Value) -> Result<&str, String> {
+    let is_name = |name: &&str| !matches!(*name, "" | "." | "..") && !name.contains('/');
+    name.as_str().filter(is_name).ok_or_else(|| format!("found {name}, expected a name"))
+}
+
+fn items<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
+    of[key].as_array().into_iter().flatten().enumerate()
+}
+
+/// Prepares this process, which must have no other thread yet.
+///
+/// # Errors
+/// The field that cannot be supplied, and why.
+pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String> {
+    let pod: Value = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
+    let needs = needs_kubernetes(&pod);
+    if !needs.is_empty() {
+        return Err(format!("{} needs Kubernetes, and this node has the runtime process", needs.join(", ")));
+    }
+    let container =
+        items(&pod, "containers").find(|(_, container)| container["name"] == setup.container.as_str());
+    let container = container.map_or(&Value::Null, |(_, container)| container);
+    let given: BTreeMap<String, String> = launch.environment.into_iter().collect();
+    let namespace = given.get(codeco_protocol::api::ENV_NAMESPACE).map_or("", String::as_str);
+    let files = NodeFiles { folder: path(&setup.node_folder), namespace };
+    let environment = variables::of(container, &given, &files)?;
+    let user = user::of(&pod, container)?;
+    let mounts = volumes::of(&pod, container, &files, path(&setup.scratch))?;
+    let left = launch.left.as_deref().map(|file| leave_at(path(file), user));
+    volumes::mount(mounts)?;
+    if let Some(folder) = &setup.working_dir {
+        std::env::set_current_dir(folder).map_err(|error| {
+            format!("its working directory {folder:?} is no directory on this node: {error}")
+        })?;
+    }
+    let expanded = |words: &[String]| variables::expand_all(words, &environment);
+    let mut probes = probes_of(container);
+    for (_, probe) in &mut probes {
+        if let Check::Exec(words) = &mut probe.check {
+            *words = expanded(words)?;
+        }
+    }
+    // Guards of earlier versions have started this container without variables in its command before.
+    let command = if pod.is_null() { launch.command } else { expanded(&launch.command)? };
+    Ok(Prepared { command, surroundings: Surroundings { environment, user }, left, probes })
+}
+
+fn path(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
+}
+
+/// Makes room for the file that a container leaves, and returns where the container finds it. One that cannot write there sees
+/// it when it does; it is no reason not to run.
+fn leave_at(file: &Path, user: Option<User>) -> PathBuf {
+    let _ = left::make_room(file);
+    let Some(user) = user else { return file.to_owned() };
+    volumes::open_to(user, file).unwrap_or_else(|error| {
+        shim::logged(format!("{ENV_CHECKPOINT_FILE} cannot be opened to user {}: {error}", user.uid));
+        file.to_owned()
+    })
+}
+
+/// A wrong probe is left out: a version that did not read probes has taken it, and its replica has run without.
+fn probes_of(container: &Value) -> Vec<(ProbeKind, Probe)> {
+    let read = |kind| match Probe::of(container, kind) {
+        Ok(probe) => Some((kind, probe?)),
+        Err(wrong) => {
+            shim::logged(format!("this probe is not asked: {wrong}"));
+            None
+        }
+    };
+    ProbeKind::ALL.into_iter().filter(|_| container.is_object()).filter_map(read).collect()
+}

@@ -1,0 +1,138 @@
+//! Volumes as folders of the node, mounted where only the container sees them.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Component, Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags};
+use rustix::mount::{MountFlags, mount_bind_recursive, mount_remount};
+use serde_json::Value;
+
+use super::user::User;
+use super::{NodeFiles, file_name, items};
+use crate::guard::namespace;
+
+/// Where another user finds the file for the next copy: the guard's folder is closed to it.
+const CHECKPOINT: &str = "/run/codeco-checkpoint";
+
+#[derive(Debug)]
+pub(super) struct Mount {
+    source: PathBuf,
+    target: PathBuf,
+    read_only: bool,
+}
+
+/// What `container` mounts. Folders that the pod spec asks to be made are made.
+pub(super) fn of(
+    pod: &Value,
+    container: &Value,
+    files: &NodeFiles<'_>,
+    scratch: &Path,
+) -> Result<Vec<Mount>, String> {
+    let one = |(at, mount)| {
+        mount_of(pod, mount, files, scratch).map_err(|why| format!("volumeMounts[{at}]: {why}")).transpose()
+    };
+    items(container, "volumeMounts").filter_map(one).collect()
+}
+
+fn mount_of(
+    pod: &Value,
+    mount: &Value,
+    files: &NodeFiles<'_>,
+    scratch: &Path,
+) -> Result<Option<Mount>, String> {
+    let name = &mount["name"];
+    let volume = items(pod, "volumes").find(|(_, volume)| volume["name"] == *name);
+    let (_, volume) = volume.ok_or_else(|| format!("the pod spec has no volume {name}"))?;
+    let (secret, config, claim) = (&volume["secret"], &volume["configMap"], &volume["persistentVolumeClaim"]);
+    let mut source = match volume["hostPath"]["path"].as_str() {
+        Some(path) if volume["hostPath"]["type"] == "DirectoryOrCreate" => made(path.into())?,
+        Some(path) => path.into(),
+        None if secret.is_object() => files.folder_of("secrets", &secret["secretName"])?,
+        None if config.is_object() => files.folder_of("configmaps", &config["name"])?,
+        // A claim is never made here: an empty folder on the next node would pass for the service's state.
+        None if claim.is_object() => files.folder_of("claims", &claim["claimName"])?,
+        None => made_for_all(scratch.join(file_name(name)?))?,
+    };
+    if !source.exists() {
+        let is_optional = secret["optional"] == true || config["optional"] == true;
+        return if is_optional { Ok(None) } else { Err(format!("this node has no {}", source.display())) };
+    }
+    let is_files = secret.is_object() || config.is_object();
+    if let Some(part) = mount["subPath"].as_str().map(Path::new) {
+        if !part.components().all(|step| matches!(step, Component::Normal(_))) {
+            return Err(format!("subPath {} leaves its volume", part.display()));
+        }
+        source.push(part);
+        if !is_files && !source.exists() {
+            source = made_for_all(source)?;
+        }
+    }
+    let target = mount["mountPath"].as_str().map(Path::new).filter(|path| path.is_absolute());
+    let target = target.ok_or("mountPath must begin with /")?.to_owned();
+    let read_only = is_files || mount["readOnly"] == true || claim["readOnly"] == true;
+    Ok((read_only || source != target).then_some(Mount { source, target, read_only }))
+}
+
+fn made(folder: PathBuf) -> Result<PathBuf, String> {
+    fs::create_dir_all(&folder).map_err(|error| format!("{} cannot be made: {error}", folder.display()))?;
+    Ok(folder)
+}
+
+/// Containers of a replica may run as different users.
+fn made_for_all(folder: PathBuf) -> Result<PathBuf, String> {
+    let folder = made(folder)?;
+    fs::set_permissions(&folder, Permissions::from_mode(0o777))
+        .map_err(|error| format!("{}: {error}", folder.display()))?;
+    Ok(folder)
+}
+
+/// Mounts them for this process and its children.
+pub(super) fn mount(mut mounts: Vec<Mount>) -> Result<(), String> {
+    if mounts.is_empty() {
+        return Ok(());
+    }
+    namespace::own_mounts()
+        .map_err(|error| format!("volumeMounts need an agent with CAP_SYS_ADMIN: {error}"))?;
+    mounts.sort_by(|a, b| a.target.cmp(&b.target));
+    let failed = |mount: &Mount, error| {
+        format!("volumeMounts: {} at {}: {error}", mount.source.display(), mount.target.display())
+    };
+    // All are opened first: one mount may hide the source of the next.
+    let sources = mounts.iter().map(|mount| opened(&mount.source).map_err(|error| failed(mount, error)));
+    let sources: Vec<OwnedFd> = sources.collect::<Result<_, _>>()?;
+    mounts
+        .iter()
+        .zip(&sources)
+        .try_for_each(|(mount, source)| bind(source, mount).map_err(|error| failed(mount, error)))
+}
+
+fn opened(source: &Path) -> io::Result<OwnedFd> {
+    Ok(rustix::fs::open(source, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
+}
+
+/// A target that the machine lacks is made there, and stays empty.
+fn bind(source: &OwnedFd, mount: &Mount) -> io::Result<()> {
+    let source = PathBuf::from(format!("/proc/self/fd/{}", source.as_raw_fd()));
+    if source.is_dir() {
+        fs::create_dir_all(&mount.target)?;
+    } else if !mount.target.exists() {
+        mount.target.parent().map_or(Ok(()), fs::create_dir_all)?;
+        File::options().append(true).create(true).open(&mount.target)?;
+    }
+    mount_bind_recursive(&source, &mount.target)?;
+    if mount.read_only {
+        mount_remount(&mount.target, MountFlags::BIND | MountFlags::RDONLY, "")?;
+    }
+    Ok(())
+}
+
+/// Makes `file` for `user`, and returns where that finds it.
+pub(super) fn open_to(user: User, file: &Path) -> io::Result<PathBuf> {
+    std::os::unix::fs::fchown(File::create(file)?, Some(user.uid), Some(user.gid))?;
+    mount(vec![Mount { source: file.to_owned(), target: CHECKPOINT.into(), read_only: false }])
+        .map_err(io::Error::other)?;
+    Ok(CHECKPOINT.into())
+}

@@ -1,0 +1,189 @@
+//! Variables, volumes and users of a pod spec, for real processes.
+
+use std::fs;
+use std::path::PathBuf;
+
+use codeco_node_agent::guard::probe_namespaces;
+use codeco_node_agent::runtime::{ProcessRuntime, ReplicaPhase, Runtime, RuntimeEventKind, boot_now};
+use codeco_protocol::checkpoint::Reference;
+use codeco_protocol::units::Micros;
+use serde_json::{Value, json};
+
+use super::support::*;
+use super::{log_holds, log_of};
+
+/// A node whose guard has a folder inside the agent's, as in a fleet.
+struct Site {
+    node: Node,
+    state: tempfile::TempDir,
+}
+
+impl Site {
+    async fn new() -> (Self, ProcessRuntime, Events) {
+        let state = tempfile::tempdir().unwrap();
+        let node = Node { folder: tempfile::tempdir_in(state.path()).unwrap() };
+        let (runtime, events) = node.connect().await;
+        runtime.extend_lease(boot_now() + Micros::from_secs(600)).await.unwrap();
+        (Self { node, state }, runtime, events)
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.state.path().join(path)
+    }
+
+    fn write(&self, path: &str, text: &str) {
+        fs::create_dir_all(self.path(path).parent().unwrap()).unwrap();
+        let beside = self.path("beside");
+        fs::write(&beside, text).unwrap();
+        fs::rename(beside, self.path(path)).unwrap();
+    }
+}
+
+fn shell(script: &str, mut container: Value) -> Value {
+    container["name"] = "main".into();
+    container["command"] = json!(["sh", "-c", script, "sh"]);
+    container
+}
+
+#[tokio::test]
+async fn variables_come_from_each_other_from_files_of_the_node_and_from_the_replica() {
+    let (site, runtime, _events) = Site::new().await;
+    site.write("secrets/default/db/password", "se$(HOST)cret\r\n");
+    site.write("configmaps/default/shop/HOST", "db.example\n");
+    site.write("configmaps/default/shop/CODECO_FENCING_TOKEN", "forged");
+    let container = json!({
+        "args": ["$(URL)", "$$(URL)", "$(UNKNOWN)", "$(CODECO_INDEX)"],
+        "envFrom": [{"configMapRef": {"name": "shop"}}, {"secretRef": {"name": "none", "optional": true}}],
+        "env": [
+            {"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "db", "key": "password"}}},
+            {"name": "URL", "value": "$(PASSWORD)@$(HOST)/$(NAME)"},
+            {"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+        ],
+    });
+    let script = r#"echo "$* $NAME $CODECO_FENCING_TOKEN"; exec sleep 1000"#;
+    runtime.start(of_pod("web", &json!({"containers": [shell(script, container)]}))).await.unwrap();
+    log_holds(&runtime, "web", "\n").await;
+    assert_eq!(
+        log_of(&runtime, "web").await,
+        "se$(HOST)cret@db.example/$(NAME) $(URL) $(UNKNOWN) 0 trial-web-0 0.0.0.1\n"
+    );
+}
+
+#[tokio::test]
+async fn container_is_not_started_without_its_secret_and_runs_once_that_is_there() {
+    let (site, runtime, mut events) = Site::new().await;
+    let container =
+        json!({"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "db", "key": "a"}}}]});
+    let pod = json!({"containers": [shell("echo \"has $A\"; exec sleep 1000", container)]});
+    runtime.start(of_pod("web", &pod)).await.unwrap();
+    let message = wait_for_unready(&mut events, &replica("web")).await;
+    let file = site.path("secrets/default/db/a");
+    assert_eq!(message, format!("container \"main\": env[0].valueFrom: this node has no {}", file.display()));
+    site.write("secrets/default/db/a", "it");
+    log_holds(&runtime, "web", "has it\n").await;
+    assert_eq!(log_of(&runtime, "web").await.matches("\nhas").count(), 1);
+}
+
+#[tokio::test]
+async fn container_that_cannot_be_supplied_is_not_started_and_the_field_is_named() {
+    let (site, runtime, mut events) = Site::new().await;
+    let mounts = json!({"volumeMounts": [{"name": "v", "mountPath": site.path("at")}]});
+    let escapes =
+        json!({"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "../other", "key": "a"}}}]});
+    for (service, mut pod, container, expected) in [
+        (
+            "init",
+            json!({"initContainers": [{"name": "first"}]}),
+            json!({}),
+            "initContainers needs Kubernetes",
+        ),
+        (
+            "claim",
+            json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]}),
+            mounts,
+            "claims/default/c",
+        ),
+        ("escape", json!({}), escapes, "found \"../other\", expected a name"),
+    ] {
+        pod["containers"] = json!([shell("echo it has run", container)]);
+        runtime.start(of_pod(service, &pod)).await.unwrap();
+        let message = wait_for_unready(&mut events, &replica(service)).await;
+        assert!(message.contains(expected), "{message}");
+        runtime.stop(&replica(service), token(1)).await.unwrap();
+        assert!(!log_of(&runtime, service).await.contains("it has run"));
+    }
+}
+
+#[tokio::test]
+async fn volumes_are_seen_by_their_container_alone_and_only_a_claim_outlasts_it() {
+    let (site, runtime, mut events) = Site::new().await;
+    site.write("configmaps/default/shop/greeting", "hello\n");
+    site.write("claims/default/books/old", "");
+    let mount = |name: &str| json!({"name": name, "mountPath": site.path(name)});
+    let container = json!({"volumeMounts": [mount("config"), mount("data"), mount("cache")], "workingDir": site.path("data")});
+    let script =
+        "cat ../config/greeting > new; touch ../cache/x && ! touch ../config/x && echo done; exec sleep 1000";
+    let pod = json!({"terminationGracePeriodSeconds": 0, "containers": [shell(script, container)], "volumes": [
+        {"name": "config", "configMap": {"name": "shop"}},
+        {"name": "data", "persistentVolumeClaim": {"claimName": "books"}},
+        {"name": "cache", "emptyDir": {}},
+    ]});
+    runtime.start(of_pod("web", &pod)).await.unwrap();
+    if probe_namespaces().is_err() {
+        return assert!(wait_for_unready(&mut events, &replica("web")).await.contains("CAP_SYS_ADMIN"));
+    }
+    log_holds(&runtime, "web", "done\n").await;
+    let entries = |folder: PathBuf| fs::read_dir(folder).unwrap().count();
+    assert_eq!(["config", "data", "cache"].map(|name| entries(site.path(name))), [0; 3]);
+    let scratch = site.node.folder.path().join("scratch");
+    assert_eq!(entries(scratch.clone()), 1);
+    runtime.stop(&replica("web"), token(1)).await.unwrap();
+    assert_eq!(fs::read_to_string(site.path("claims/default/books/new")).unwrap(), "hello\n");
+    until("the empty folder is removed", || entries(scratch.clone()) == 0).await;
+}
+
+#[tokio::test]
+async fn container_and_its_probe_run_as_their_user_who_can_leave_a_checkpoint() {
+    let (_site, runtime, mut events) = Site::new().await;
+    let script = r#"trap 'echo 8 > "$CODECO_CHECKPOINT_FILE"; exit 0' TERM; echo "is `id -u`:`id -G`"; while :; do sleep 0.02; done"#;
+    let container = json!({"workingDir": "/", "readinessProbe": {"exec": {"command": ["sh", "-c", "test `id -u` = 4321"]}}});
+    let pod = json!({"securityContext": {"runAsUser": 4321, "runAsGroup": 77}, "containers": [shell(script, container)]});
+    let mut workload = of_pod("web", &pod);
+    workload.spec.partition = codeco_protocol::workload::PartitionPolicy::Fence;
+    if !rustix::process::geteuid().is_root() {
+        runtime.start(workload).await.unwrap();
+        return assert!(wait_for_unready(&mut events, &replica("web")).await.contains("agent is not root"));
+    }
+    if probe_namespaces().is_err() {
+        // Its shim would have to be a program that this user may run.
+        return;
+    }
+    runtime.start(workload).await.unwrap();
+    wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
+    log_holds(&runtime, "web", "is 4321:77\n").await;
+    runtime.stop(&replica("web"), token(1)).await.unwrap();
+    assert_eq!(runtime.left(&replica("web"), token(1)).await, Ok(Some(Reference::read(b"8").unwrap())));
+}
+
+#[tokio::test]
+async fn container_that_waits_for_a_file_can_be_stopped_and_does_not_start_afterwards() {
+    for (grace, file_comes) in [(0, false), (1_000, true)] {
+        let (site, runtime, _events) = Site::new().await;
+        site.write("secrets/default/db/other", "");
+        let slow = site.path("secrets/default/db/a");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &slow, rustix::fs::Mode::RWXU).unwrap();
+        let container =
+            json!({"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "db", "key": "a"}}}]});
+        let pod =
+            json!({"terminationGracePeriodSeconds": grace, "containers": [shell("sleep 1000", container)]});
+        runtime.start(of_pod("web", &pod)).await.unwrap();
+        let writer = tokio::fs::OpenOptions::new().write(true).open(&slow).await.unwrap();
+        let id = replica("web");
+        let answer = async {
+            while file_comes && runtime.list().await.unwrap()[0].phase != ReplicaPhase::Stopping {}
+            Some(writer).filter(|_| !file_comes)
+        };
+        within(async { tokio::join!(runtime.stop(&id, token(1)), answer) }).await.0.unwrap();
+        assert_eq!(site.node.processes(), vec![]);
+    }
+}

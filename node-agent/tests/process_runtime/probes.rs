@@ -1,0 +1,186 @@
+//! Probes of real processes, against servers of these tests.
+
+use std::io::{BufRead as _, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use codeco_node_agent::runtime::{Exit, Runtime, RuntimeEventKind, boot_now};
+use codeco_protocol::units::Micros;
+use codeco_protocol::workload::{PartitionPolicy, Workload};
+use serde_json::{Value, json};
+use tonic::codegen::Bytes;
+use tonic::codegen::http::{HeaderMap, HeaderValue, Response};
+
+use super::support::*;
+
+fn probed(field: &str, mut probe: Value, script: &str) -> Workload {
+    probe["periodSeconds"] = 1.into();
+    probe["failureThreshold"] = 1.into();
+    probe["timeoutSeconds"] = probe["timeoutSeconds"].as_u64().unwrap_or(60).into();
+    let container = json!({"name": "main", "command": ["sh", "-c", script], field: probe});
+    of_pod("web", &json!({"restartPolicy": "OnFailure", "containers": [container]}))
+}
+
+/// Not ready, ready, not ready, as `set_well` says.
+async fn readiness_follows(probe: Value, failure: &str, set_well: impl Fn(bool)) {
+    let node = Node::new();
+    let (runtime, mut events) = node.connect().await;
+    runtime.start(probed("readinessProbe", probe, FOREVER)).await.unwrap();
+    let says =
+        |kind: &RuntimeEventKind| matches!(kind, RuntimeEventKind::Ready | RuntimeEventKind::Unready { .. });
+    for well in [false, true, false] {
+        set_well(well);
+        match wait_for(&mut events, |event| says(&event.kind)).await.kind {
+            RuntimeEventKind::Unready { message } => assert!(!well && message.contains(failure), "{message}"),
+            _ => assert!(well),
+        }
+    }
+    assert_eq!(runtime.list().await.unwrap()[0].restarts, 0);
+}
+
+fn listen() -> (TcpListener, u16, Arc<AtomicBool>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    (listener, port, Arc::default())
+}
+
+fn answer(mut stream: impl Read + Write, well: &AtomicBool) {
+    let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
+    let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n").to_lowercase();
+    let right =
+        head.starts_with("get /ready?a=b ") && head.contains("x-key: 7") && well.load(Ordering::SeqCst);
+    let _ = write!(stream, "HTTP/1.1 {} -\r\ncontent-length: 0\r\n\r\n", if right { 302 } else { 503 });
+}
+
+fn page(port: u16, scheme: &str) -> Value {
+    let headers = json!([{"name": "X-Key", "value": "7"}]);
+    json!({"httpGet": {"port": port, "path": "/ready?a=b", "scheme": scheme, "httpHeaders": headers}})
+}
+
+#[tokio::test]
+async fn readiness_follows_a_command() {
+    let folder = tempfile::tempdir().unwrap();
+    let flag = folder.path().join("well");
+    let set = |well| drop(if well { std::fs::write(&flag, "") } else { std::fs::remove_file(&flag) });
+    readiness_follows(
+        json!({"exec": {"command": ["test", "-e", flag]}}),
+        "test ended with exit status: 1",
+        set,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn readiness_follows_a_page() {
+    let (listener, port, well) = listen();
+    let served = Arc::clone(&well);
+    std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| answer(stream, &served)));
+    readiness_follows(page(port, "HTTP"), "status 503", |now| well.store(now, Ordering::SeqCst)).await;
+}
+
+#[tokio::test]
+async fn readiness_follows_a_page_behind_any_certificate() {
+    let (listener, port, well) = listen();
+    let made = rcgen::generate_simple_self_signed(["other.example".to_owned()]).unwrap();
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+    let config =
+        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let config = Arc::new(config.with_single_cert(vec![made.cert.der().clone()], key.into()).unwrap());
+    let served = Arc::clone(&well);
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            answer(
+                rustls::StreamOwned::new(rustls::ServerConnection::new(Arc::clone(&config)).unwrap(), stream),
+                &served,
+            );
+        }
+    });
+    readiness_follows(page(port, "HTTPS"), "status 503", |now| well.store(now, Ordering::SeqCst)).await;
+}
+
+#[tokio::test]
+async fn readiness_follows_a_port() {
+    // The port stays ours, and is refused while nobody listens.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseport(true).unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = socket.local_addr().unwrap();
+    let listener = std::cell::Cell::new(None);
+    let listening = || {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.set_reuseport(true).unwrap();
+        socket.bind(address).and_then(|()| socket.listen(128)).unwrap()
+    };
+    let set = |well: bool| listener.set(well.then(listening));
+    readiness_follows(json!({"tcpSocket": {"port": address.port()}}), "refused", set).await;
+}
+
+#[tokio::test]
+async fn readiness_follows_the_health_protocol_of_grpc() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (port, well) = (listener.local_addr().unwrap().port(), Arc::new(AtomicBool::new(false)));
+    let served = Arc::clone(&well);
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let mut connection = h2::server::handshake(stream).await.unwrap();
+            while let Some(Ok((request, mut respond))) = connection.accept().await {
+                let status = if served.load(Ordering::SeqCst) { 1 } else { 2 };
+                tokio::spawn(async move {
+                    assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
+                    let mut question = request.into_body();
+                    assert_eq!(question.data().await.unwrap().unwrap(), b"\0\0\0\0\x04\x0a\x02db"[..]);
+                    let head =
+                        Response::builder().header("content-type", "application/grpc").body(()).unwrap();
+                    let mut body = respond.send_response(head, false).unwrap();
+                    body.send_data(Bytes::from(vec![0, 0, 0, 0, 2, 8, status]), false).unwrap();
+                    let trailers = [("grpc-status".try_into().unwrap(), HeaderValue::from_static("0"))];
+                    body.send_trailers(HeaderMap::from_iter(trailers)).unwrap();
+                    while question.data().await.is_some_and(|more| more.is_ok()) {}
+                });
+            }
+        }
+    });
+    let probe = json!({"grpc": {"port": port, "service": "db"}});
+    readiness_follows(probe, "not serving (status 2)", |now| well.store(now, Ordering::SeqCst)).await;
+}
+
+#[tokio::test]
+async fn container_whose_liveness_probe_hangs_is_started_again_even_if_it_ends_with_0() {
+    let node = Node::new();
+    let (runtime, mut events) = node.connect().await;
+    let probe = json!({"exec": {"command": ["sleep", "1000"]}, "timeoutSeconds": 1});
+    let polite = "trap 'exit 0' TERM; while :; do sleep 0.02; done";
+    runtime.start(probed("livenessProbe", probe, polite)).await.unwrap();
+    let message = wait_for_unready(&mut events, &replica("web")).await;
+    assert!(message.contains("its livenessProbe fails: sleep: no answer within 1 s"), "{message}");
+    let ended = RuntimeEventKind::Exited { container: "main".into(), exit: Exit::Signal(15) };
+    wait_for_kind(&mut events, &replica("web"), &ended).await;
+    wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
+    runtime.stop(&replica("web"), token(1)).await.unwrap();
+    assert_eq!(node.processes(), vec![]);
+}
+
+#[tokio::test]
+async fn probe_under_way_neither_delays_the_end_of_a_lease_nor_outlives_it() {
+    for shares_pids in [false, true] {
+        let node = Node::new();
+        let (runtime, mut events) = node.connect().await;
+        let probe = json!({"exec": {"command": ["sleep", "1000"]}, "timeoutSeconds": 1000});
+        let mut workload = probed("startupProbe", probe, FOREVER);
+        workload.spec.partition = PartitionPolicy::Fence;
+        workload.spec.pod_spec_json.replace_range(..1, &format!("{{\"hostPID\": {shares_pids},"));
+        within(async {
+            loop {
+                runtime.extend_lease(boot_now() + Micros::from_secs(1)).await.unwrap();
+                if runtime.start(workload.clone()).await.is_ok() {
+                    break;
+                }
+            }
+        })
+        .await;
+        assert_eq!(wait_for_end(&mut events, &replica("web")).await, RuntimeEventKind::LeaseExpired);
+        assert_eq!(node.processes(), vec![]);
+    }
+}
