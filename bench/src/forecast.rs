@@ -19,6 +19,7 @@ use codeco_actors::pdlc::loss::{loss, quantile};
 use codeco_actors::pdlc::outlook::Outlook;
 use codeco_actors::pdlc::{HORIZON, WINDOW};
 use codeco_hub::learner::{Example, Training, TrainingConfig};
+use codeco_protocol::text;
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
@@ -202,6 +203,8 @@ fn error(examples: &[Example], forecast: impl Fn(&Outlook) -> Option<[f32; HORIZ
     1_000.0 * sum / f64::max(count, 1.0)
 }
 
+const SERIES_BYTES_MAX: usize = 256 << 20;
+
 fn read_all(data: &Path) -> Result<Vec<Series>, Error> {
     let folder = data.join("series");
     let missing = |e: std::io::Error| {
@@ -226,13 +229,8 @@ fn read_all(data: &Path) -> Result<Vec<Series>, Error> {
 
 fn read(path: &Path) -> Result<Series, Error> {
     let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    let text = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let mut values = Vec::new();
-    for (at, line) in text.lines().enumerate().skip(1) {
-        let value = line.rsplit(',').next().and_then(|value| value.trim().parse::<f32>().ok());
-        let wrong = || format!("{}:{}: found {line:?}, expected timestamp,value", path.display(), at + 1);
-        values.push(value.filter(|value| value.is_finite()).ok_or_else(wrong)?);
-    }
+    let text = text::read_file(path, SERIES_BYTES_MAX).map_err(|e| format!("{}: {e}", path.display()))?;
+    let mut values = values_of(&text).map_err(|why| format!("{}:{why}", path.display()))?;
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let part = |share: f64| (values.len() as f64 * share) as usize;
     let (train_end, pick_end) = (part(TRAIN), part(PICK));
@@ -244,6 +242,29 @@ fn read(path: &Path) -> Result<Series, Error> {
     };
     let (train, pick) = (examples(0, train_end), examples(train_end, pick_end));
     Ok(Series { name, train, pick, judge: examples(pick_end, values.len()) })
+}
+
+/// The column called `value`, or the second of two. Lines above the header are titles.
+#[allow(clippy::cast_possible_truncation)]
+fn values_of(table: &str) -> Result<Vec<f32>, String> {
+    let rows = (1..)
+        .zip(table.lines().map(text::cells))
+        .filter(|(_, cells)| cells.iter().any(|cell| !cell.is_empty()));
+    let rows: Vec<(usize, Vec<&str>)> = rows.collect();
+    let named = |(at, (_, cells)): (usize, &(usize, Vec<&str>))| {
+        Some((at, cells.iter().position(|cell| cell.eq_ignore_ascii_case("value"))?))
+    };
+    let of_two = || rows.first().filter(|(_, cells)| cells.len() == 2).map(|_| (0, 1));
+    let (header, column) =
+        rows.iter().enumerate().find_map(named).or_else(of_two).ok_or("1: expected a column called value")?;
+    let width = rows[header].1.len();
+    let value = |(line, cells): &(usize, Vec<&str>)| {
+        let value = cells.get(column).filter(|_| cells.len() == width).and_then(|cell| text::decimal(cell));
+        value
+            .map(|value| value as f32)
+            .ok_or_else(|| format!("{line}: found {cells:?}, expected {width} cells with a number as value"))
+    };
+    rows[header + 1..].iter().map(value).collect()
 }
 
 /// `at` is the first step to be forecast.
@@ -288,5 +309,15 @@ mod tests {
         assert!((series.judge[0].past.window[WINDOW - 1] * 599.0 - 799.0).abs() < 0.01);
         std::fs::write(&path, "timestamp,value\n2014,much\n").unwrap();
         assert!(read(&path).err().unwrap().to_string().contains("s.csv:2"));
+    }
+
+    #[test]
+    fn series_of_any_spreadsheet_has_the_same_values_or_its_line_is_named() {
+        for table in ["t,v\n1,51.5\n", "Load\n\ntime;Value\r\n1;51,5\r\n;\r\n", "t,value,workday\n1,51.5,1\n"]
+        {
+            assert_eq!(values_of(table), Ok(vec![51.5]), "{table}");
+        }
+        assert!(values_of("t,value\n1,51,5\n").is_err_and(|why| why.starts_with("2: found")));
+        assert!(values_of("t,a,b\n1,2,3\n").is_err());
     }
 }

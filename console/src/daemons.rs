@@ -69,7 +69,7 @@ impl HubCommand {
             let text = text.map_err(|e| failed(codes::HUB_FAILED, e.to_string(), "start the hub first"))?;
             return Ok(writeln!(session.stdout, "{text}")?);
         }
-        run_daemon(&self.daemon, |stop| async move {
+        run_daemon(&self.daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
             codeco_hub::process::run(config, stop).await.map_err(|e| e.to_string())
         })
         .map_err(|e| failed(codes::HUB_FAILED, e, "nothing runs; correct the cause and start the hub again"))
@@ -87,7 +87,7 @@ impl AgentCommand {
         }
         let helpers =
             helpers().map_err(|e| failed(codes::AGENT_FAILED, e, "start codeco by its full path"))?;
-        run_daemon(&self.daemon, |stop| async move {
+        run_daemon(&self.daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
             codeco_node_agent::agent::run(config, helpers, stop).await.map_err(|e| e.to_string())
         })
         .map_err(|e| {

@@ -49,7 +49,9 @@ fn start(options: &AgentOptions, daemon: &DaemonOptions) -> Result<(), String> {
     let own = std::env::current_exe().map_err(|e| format!("where this program is cannot be told: {e}"))?;
     let with = |word: &str| vec![own.clone().into_os_string(), word.into()];
     let helpers = Helpers { guard: with("guard"), shim: with("shim") };
-    run_daemon(daemon, |stop| async move { run(config, helpers, stop).await.map_err(|e| e.to_string()) })
+    run_daemon(&daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
+        run(config, helpers, stop).await.map_err(|e| e.to_string())
+    })
 }
 
 fn fail(error: &str) -> ExitCode {

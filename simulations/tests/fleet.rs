@@ -163,3 +163,28 @@ fn long_planted_defects_are_each_found_within_two_hundred_seeds_and_shrunk() {
     }
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
+
+#[test]
+fn channels_that_no_declared_link_carries_are_no_broken_promise() {
+    let scenario = Scenario::parse("bare", "[[clusters]]\n").unwrap();
+    keep_every_promise(&scenario, 1..4);
+}
+
+#[test]
+fn topology_in_latin_1_with_a_doctype_is_read_beside_a_scenario_from_windows() {
+    let folder = tempfile::tempdir().unwrap();
+    let map = include_str!("../scenarios/alpine.graphml").split_once("?>").unwrap().1;
+    let map = format!(
+        "<?xml version='1.0' encoding='iso-8859-1'?><!DOCTYPE graphml SYSTEM 'graphml.dtd'>{map}<!-- é -->"
+    );
+    let latin: Vec<u8> = map.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect();
+    std::fs::write(folder.path().join("map.graphml"), &latin).unwrap();
+    let scenario =
+        "\u{feff}[network]\r\ntopology = 'map.graphml'\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    let path = folder.path().join("scenario.toml");
+    std::fs::write(&path, scenario.collect::<Vec<u8>>()).unwrap();
+    assert!(Scenario::read(&path).unwrap().network.map.is_some());
+    std::fs::write(folder.path().join("map.graphml"), b"<graphml>\n\xe9").unwrap();
+    let refused = Scenario::read(&path).unwrap_err().to_string();
+    assert!(refused.contains("map.graphml: line 2 is not UTF-8"), "{refused}");
+}

@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use codeco_protocol::text;
+
 /// Longest file of replayed loads.
-const REPLAY_LEN_MAX: u64 = 1 << 20;
+const REPLAY_LEN_MAX: usize = 1 << 20;
 
 /// Jiffies since boot: all, and those in which the processor was busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,15 +43,45 @@ impl Sampler {
     }
 }
 
+/// Steps of a file of loads; `None` for a line that is not two shares.
+fn steps(path: &Path) -> std::io::Result<Vec<Option<(f64, f64)>>> {
+    let table = text::read_file(path, REPLAY_LEN_MAX)?;
+    let rows = table.lines().filter(|line| line.chars().any(char::is_alphanumeric));
+    // A header, or a title.
+    Ok(rows
+        .skip_while(|line| line.trim_start_matches([' ', '"', '#']).starts_with(char::is_alphabetic))
+        .map(shares)
+        .collect())
+}
+
+fn shares(line: &str) -> Option<(f64, f64)> {
+    let line = line.replace(" %", "%");
+    let share = |cell: &str| match cell.strip_suffix('%') {
+        Some(percent) => text::decimal(percent).map(|percent| percent / 100.0),
+        None => text::decimal(cell),
+    };
+    let pair = |cells: Vec<&str>| Some((share(cells.first()?)?, share(cells.get(1)?)?));
+    let by_commas = || Some(text::cells(&line)).filter(|cells| cells.len() == 2).and_then(pair);
+    pair(line.split_whitespace().collect()).or_else(by_commas)
+}
+
 fn replayed(path: &Path, step: u64) -> Option<(f64, f64)> {
-    if std::fs::metadata(path).ok()?.len() > REPLAY_LEN_MAX {
-        return None;
-    }
-    let text = std::fs::read_to_string(path).ok()?;
-    let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
-    let at = usize::try_from(step.checked_rem(lines.len() as u64)?).ok()?;
-    let mut shares = lines.get(at)?.split_whitespace().map(str::parse::<f64>);
-    Some((shares.next()?.ok()?, shares.next()?.ok()?))
+    let steps = steps(path).ok()?;
+    *steps.get(usize::try_from(step.checked_rem(steps.len() as u64)?).ok()?)?
+}
+
+/// What is wrong with a file of loads, for a warning.
+#[must_use]
+pub fn replay_trouble(path: &Path) -> Option<String> {
+    let steps = match steps(path) {
+        Ok(steps) if steps.is_empty() => return Some("it has no step".to_owned()),
+        Ok(steps) => steps,
+        Err(error) => return Some(error.to_string()),
+    };
+    let is_share = |share: f64| (0.0..=1.0).contains(&share);
+    let wrong =
+        steps.iter().position(|step| !step.is_some_and(|(cpu, memory)| is_share(cpu) && is_share(memory)))?;
+    Some(format!("step {} is not two shares from 0 to 1, such as `0.25 0.5` or `25% 50%`", wrong + 1))
 }
 
 /// The first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal. Guest time is part of user time.
@@ -104,6 +136,20 @@ mod tests {
         });
         let (cpu, memory) = found.unwrap();
         assert!((0.0..=1.0).contains(&cpu) && (0.0..1.0).contains(&memory) && memory > 0.0);
+    }
+
+    #[test]
+    fn replay_as_spreadsheets_save_it_is_the_same_and_bare_per_cents_are_warned_of() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("n1");
+        for table in
+            ["0.25,0.5", "0.25, 0.5", "\u{feff}cpu;memory\r\n0,25;0,5\r\n;\r\n", "0,25 0,5", "25 % 50 %"]
+        {
+            std::fs::write(&path, table).unwrap();
+            assert_eq!((replayed(&path, 0), replay_trouble(&path)), (Some((0.25, 0.5)), None), "{table}");
+        }
+        std::fs::write(&path, "0.1 0.1\n25 50\n").unwrap();
+        assert!(replay_trouble(&path).unwrap().starts_with("step 2 is not two shares"));
     }
 
     #[test]

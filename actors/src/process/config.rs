@@ -3,13 +3,15 @@
 //! Options are a clap `Args` struct of optional fields that also derives `Deserialize`. Flags win over the environment
 //! (both read by clap), the environment over the file, the file over the defaults.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use codeco_protocol::text;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// Longest configuration file.
-const FILE_MAX: u64 = 1 << 20;
+const FILE_MAX: usize = 1 << 20;
 
 /// Why a configuration cannot be used. Nothing was started.
 #[derive(Debug, thiserror::Error)]
@@ -40,12 +42,41 @@ pub enum ConfigError {
 /// [`ConfigError::File`] with the line and the key.
 pub fn load_file<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
     let file = |detail: String| ConfigError::File { path: path.to_owned(), detail };
-    let len = std::fs::metadata(path).map_err(|e| file(e.to_string()))?.len();
-    if len > FILE_MAX {
-        return Err(file(format!("{len} bytes, more than the {FILE_MAX} allowed")));
-    }
-    let text = std::fs::read_to_string(path).map_err(|e| file(e.to_string()))?;
+    let text = text::read_file(path, FILE_MAX).map_err(|e| file(e.to_string()))?;
     toml::from_str(&text).map_err(|e| file(e.to_string()))
+}
+
+/// Reads a quantity of a file, with or without quotes.
+///
+/// # Errors
+/// If it is neither text nor number.
+pub fn text_or_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    match serde_json::Value::deserialize(from)? {
+        serde_json::Value::Null => Ok(None),
+        serde_json::Value::String(text) => Ok(Some(text)),
+        serde_json::Value::Number(number) => Ok(Some(number.to_string())),
+        other => Err(D::Error::custom(format!("found {other}, expected a text or a number"))),
+    }
+}
+
+/// Reads the address of a member.
+///
+/// # Errors
+/// What is expected instead.
+pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
+    let expected = "expected a numeric address and a port, such as 10.0.0.5:7300 or [fd00::5]:7300";
+    text.trim().parse().map_err(|_| format!("found {text:?}, {expected}: names of hosts are not looked up"))
+}
+
+/// Reads a list of such addresses in a file.
+///
+/// # Errors
+/// As [`parse_address`].
+pub fn addresses<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SocketAddr>, D::Error> {
+    Vec::<String>::deserialize(from)?
+        .iter()
+        .map(|text| parse_address(text).map_err(D::Error::custom))
+        .collect()
 }
 
 /// Fills what `options` leaves open from `file`.

@@ -5,14 +5,19 @@ use std::io::IsTerminal as _;
 use clap::{Args, ValueEnum};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, LocalBoxFuture};
+use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
+const LOG_DEFAULT: &str = "info,ractor=error,ractor_cluster=error,kube_client=off";
+
 /// How log lines look.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// For people.
+    #[default]
     Text,
     /// One JSON object a line.
     Json,
@@ -21,19 +26,27 @@ pub enum LogFormat {
 /// Options every long-running program has.
 #[derive(Debug, Clone, Args)]
 pub struct DaemonOptions {
-    /// What is logged, such as info or codeco_actors=debug.
-    #[arg(
-        long,
-        env = "CODECO_LOG",
-        default_value = "info,ractor=error,ractor_cluster=error,kube_client=off"
-    )]
-    pub log: String,
-    /// How log lines look; they go to standard error.
-    #[arg(long, env = "CODECO_LOG_FORMAT", value_enum, default_value = "text")]
-    pub log_format: LogFormat,
+    /// What is logged, such as info or codeco_actors=debug [default: info, and less of libraries].
+    #[arg(long, env = "CODECO_LOG")]
+    pub log: Option<String>,
+    /// How log lines look; they go to standard error [default: text].
+    #[arg(long, env = "CODECO_LOG_FORMAT", value_enum)]
+    pub log_format: Option<LogFormat>,
     /// Stop in order when standard input ends: the parent that holds its other end has gone.
     #[arg(long, env = "CODECO_EXIT_WITH_STDIN", hide = true)]
     pub exit_with_stdin: bool,
+}
+
+impl DaemonOptions {
+    /// These options, with those of a file where they leave something open.
+    #[must_use]
+    pub fn or(&self, log: Option<&str>, log_format: Option<LogFormat>) -> Self {
+        Self {
+            log: self.log.as_deref().or(log).map(str::to_owned),
+            log_format: self.log_format.or(log_format),
+            ..*self
+        }
+    }
 }
 
 /// Runs `work` on a runtime with one worker thread and a few for blocking calls, with logs as asked for. The future handed
@@ -53,9 +66,10 @@ type Work<'a> = Box<dyn FnOnce(BoxFuture<'static, ()>) -> LocalBoxFuture<'a, Res
 
 /// Not generic, so that runtime and log are compiled here and not once more for every program.
 fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
-    let filter = EnvFilter::try_new(&options.log).map_err(|e| format!("--log {:?}: {e}", options.log))?;
+    let log = options.log.as_deref().unwrap_or(LOG_DEFAULT);
+    let filter = EnvFilter::try_new(log).map_err(|e| format!("--log {log:?}: {e}"))?;
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    match options.log_format {
+    match options.log_format.unwrap_or_default() {
         LogFormat::Text => builder.with_ansi(std::io::stderr().is_terminal()).init(),
         LogFormat::Json => builder.json().flatten_event(true).init(),
     }

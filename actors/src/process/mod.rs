@@ -14,7 +14,7 @@ mod profile;
 mod readiness;
 mod relays;
 
-pub use config::{ConfigError, load_file, resolve_options};
+pub use config::{ConfigError, addresses, load_file, parse_address, resolve_options, text_or_number};
 pub use daemon::{DaemonOptions, LogFormat, run_daemon};
 pub use doctor::{check_up, udp};
 pub use drill::{Fault, Others, PAUSE_SECONDS_MAX};

@@ -34,8 +34,10 @@ fn main() -> ExitCode {
             }
             Err(error) => Err(error.to_string()),
         },
-        Ok((config, _)) => {
-            run_daemon(&daemon, |stop| async move { run(config, stop).await.map_err(|e| e.to_string()) })
+        Ok((config, layered)) => {
+            run_daemon(&daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
+                run(config, stop).await.map_err(|e| e.to_string())
+            })
         }
         Err(error) => Err(error.to_string()),
     };

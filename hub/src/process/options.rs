@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use codeco_actors::pdlc::judge::Learning;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
-use codeco_actors::process::{ConfigError, MembershipProfile, load_file, resolve_options};
+use codeco_actors::process::{ConfigError, LogFormat, MembershipProfile, load_file, resolve_options};
 use codeco_protocol::gossip::RingConfig;
 use codeco_protocol::identity::TrustDomain;
 use codeco_protocol::ids::HubName;
@@ -73,6 +73,12 @@ pub struct HubOptions {
     /// own pod [default: none].
     #[arg(long, env = "CODECO_KUBECONFIG", value_name = "FILE")]
     pub kubeconfig: Option<String>,
+    /// `--log`, as the file has it.
+    #[arg(skip)]
+    pub log: Option<String>,
+    /// `--log-format`, as the file has it.
+    #[arg(skip)]
+    pub log_format: Option<LogFormat>,
     /// Allow faults to be injected.
     #[arg(long, env = "CODECO_FAULTS")]
     pub faults: bool,

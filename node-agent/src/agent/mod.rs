@@ -137,6 +137,7 @@ async fn run_until(
     helpers: Helpers,
     shutdown: BoxFuture<'static, ()>,
 ) -> Result<(), AgentError> {
+    config.warnings.iter().for_each(|warning| tracing::warn!("configuration: {warning}"));
     let _lock = lock_state(&config.state)?;
     let clock = TrustClock::system_off_by(config.wall_clock_off_by);
     let time = ClockNote::open(&config.state.join("time"), &clock).map_err(RenewalError::from)?;

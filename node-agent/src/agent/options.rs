@@ -1,16 +1,20 @@
 //! Options of the agent: one struct for flags, environment, file and `--print-config`.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use codeco_actors::pdlc::judge::Learning;
+use codeco_actors::pdlc::sampler::replay_trouble;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
-use codeco_actors::process::{ConfigError, MembershipProfile, load_file, resolve_options};
+use codeco_actors::process::{
+    ConfigError, LogFormat, MembershipProfile, addresses, load_file, parse_address, resolve_options,
+    text_or_number,
+};
 use codeco_placement::lead::MOVES_PER_SECOND;
 use codeco_placement::lease::LeaseConfig;
-use codeco_protocol::api::Quantity as _;
+use codeco_protocol::api::{Quantity as _, meant_as_mega};
 use codeco_protocol::demands::{Level, NodeTraits};
 use codeco_protocol::gossip::{HOST_ITEMS_MAX, RingConfig};
 use codeco_protocol::identity::JoinToken;
@@ -66,14 +70,17 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_API")]
     pub api: Option<String>,
     /// UDP addresses of hubs.
-    #[arg(long = "hub", env = "CODECO_HUBS", value_delimiter = ',')]
+    #[arg(long = "hub", env = "CODECO_HUBS", value_delimiter = ',', value_parser = parse_address)]
+    #[serde(alias = "hub", deserialize_with = "addresses")]
     pub hubs: Vec<SocketAddr>,
     /// UDP addresses of other agents of this cluster, for the time when no hub can be reached.
-    #[arg(long = "peer", env = "CODECO_PEERS", value_delimiter = ',')]
+    #[arg(long = "peer", env = "CODECO_PEERS", value_delimiter = ',', value_parser = parse_address)]
+    #[serde(alias = "peer", deserialize_with = "addresses")]
     pub peers: Vec<SocketAddr>,
     /// UDP addresses of hubs or leads that relay for members which this one cannot dial; asked before the hubs it has and
     /// before its lead.
-    #[arg(long = "relay", env = "CODECO_RELAYS", value_delimiter = ',')]
+    #[arg(long = "relay", env = "CODECO_RELAYS", value_delimiter = ',', value_parser = parse_address)]
+    #[serde(alias = "relay", deserialize_with = "addresses")]
     pub relays: Vec<SocketAddr>,
     /// Members of other clusters cannot dial this agent, as behind a NAT: they reach it over connections it has made, or
     /// through a relay.
@@ -96,19 +103,24 @@ pub struct AgentOptions {
     pub cri_socket: Option<PathBuf>,
     /// Processor offered to replicas, such as 4 or 500m [default: all of the machine's].
     #[arg(long, env = "CODECO_CPU")]
+    #[serde(deserialize_with = "text_or_number")]
     pub cpu: Option<String>,
     /// Memory offered to replicas, such as 8Gi [default: all of the machine's].
     #[arg(long, env = "CODECO_MEMORY")]
+    #[serde(deserialize_with = "text_or_number")]
     pub memory: Option<String>,
     /// Labels of this node, key=value.
     #[arg(long = "label", env = "CODECO_LABELS", value_delimiter = ',')]
+    #[serde(alias = "label")]
     pub labels: Vec<String>,
     /// Sources of data at this node, name=what, such as camera-1=rtsp://10.0.0.9/1; `get nodes -l data-source/camera-1`
     /// finds it.
     #[arg(long = "data-source", env = "CODECO_DATA_SOURCES", value_delimiter = ',')]
+    #[serde(alias = "data-source")]
     pub data_sources: Vec<String>,
     /// Labels of the cluster, key=value; used where this node leads.
     #[arg(long = "cluster-label", env = "CODECO_CLUSTER_LABELS", value_delimiter = ',')]
+    #[serde(alias = "cluster-label")]
     pub cluster_labels: Vec<String>,
     /// Power of this node when idle and at full load, in watts, such as 60,180.
     #[arg(long, env = "CODECO_POWER_WATTS")]
@@ -135,14 +147,17 @@ pub struct AgentOptions {
     /// Price of one core of this node for one hour, in any unit of money that is the same for the whole fleet, such as
     /// 0.05 [default: unknown].
     #[arg(long, env = "CODECO_COST")]
+    #[serde(deserialize_with = "text_or_number")]
     pub cost: Option<String>,
     /// Capacity of this node's link to its cluster's fabric in bit/s, both directions together, such as 1G [default:
     /// unknown: it carries no ASSURED channel].
     #[arg(long, env = "CODECO_LINK")]
+    #[serde(deserialize_with = "text_or_number")]
     pub link: Option<String>,
     /// Capacity of the cluster's uplink in bit/s, both directions together, such as 100M; used where this node leads
     /// [default: unknown: it carries no ASSURED channel].
     #[arg(long, env = "CODECO_UPLINK")]
+    #[serde(deserialize_with = "text_or_number")]
     pub uplink: Option<String>,
     /// Length of a node lease, in milliseconds: the shorter of a node's and its lead's counts [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS")]
@@ -175,6 +190,12 @@ pub struct AgentOptions {
     /// as `0.25 0.5`. For nodes that are only played [default: the machine's load is measured].
     #[arg(long, env = "CODECO_LOAD_REPLAY")]
     pub load_replay: Option<PathBuf>,
+    /// `--log`, as the file has it.
+    #[arg(skip)]
+    pub log: Option<String>,
+    /// `--log-format`, as the file has it.
+    #[arg(skip)]
+    pub log_format: Option<LogFormat>,
     /// Allow faults to be injected.
     #[arg(long, env = "CODECO_FAULTS")]
     pub faults: bool,
@@ -250,6 +271,8 @@ pub struct AgentConfig {
     pub faults: bool,
     /// Seconds by which the wall clock goes wrong.
     pub wall_clock_off_by: i64,
+    /// Values that are most likely slips. They keep no node from starting, because released versions took them.
+    pub warnings: Vec<String>,
 }
 
 impl AgentOptions {
@@ -277,7 +300,7 @@ impl AgentOptions {
         let name_text = self.name.clone().unwrap_or_else(hostname);
         let name = NodeName::new(name_text)
             .map_err(|e| value("name", &e.found, "a name of RFC 1123 with at most 63 characters"))?;
-        let name_of_replay = name.clone();
+        let load_replay = self.load_replay.as_ref().map(|folder| folder.join(name.as_str()));
         let lease_ms = self.lease_ms.unwrap_or(2_000);
         if !(200..=600_000).contains(&lease_ms) {
             return Err(value("lease-ms", &lease_ms.to_string(), "200 to 600000"));
@@ -331,10 +354,24 @@ impl AgentOptions {
             membership: self.profile.unwrap_or_default().config(),
             learning: self.learning.unwrap_or_default(),
             load_step_ms: load_step_ms(self.load_step_ms)?,
-            load_replay: self.load_replay.as_ref().map(|folder| folder.join(name_of_replay.as_str())),
+            warnings: self.warnings(load_replay.as_deref()),
+            load_replay,
             faults: self.faults,
             wall_clock_off_by,
         })
+    }
+
+    fn warnings(&self, load_replay: Option<&Path>) -> Vec<String> {
+        let rates = [("link", &self.link), ("uplink", &self.uplink)];
+        let rates = rates
+            .into_iter()
+            .filter_map(|(option, text)| Some(format!("{option}: {}", meant_as_mega(text.as_deref()?)?)));
+        let memory = self.memory.as_deref().and_then(|text| text.strip_suffix('m'));
+        let memory =
+            memory.map(|number| format!("memory: m is a thousandth of a byte; did you mean {number}Mi?"));
+        let replay = load_replay
+            .and_then(|file| Some(format!("load-replay: {}: {}", file.display(), replay_trouble(file)?)));
+        rates.chain(memory).chain(replay).collect()
     }
 
     fn traits(&self) -> Result<NodeTraits, ConfigError> {
@@ -409,14 +446,23 @@ fn parse_join(text: &str) -> Result<JoinToken, ConfigError> {
     })
 }
 
+/// In a file too, one text may hold several, as a flag's does.
 fn labels(field: &'static str, texts: &[String]) -> Result<Vec<(String, String)>, ConfigError> {
-    texts
-        .iter()
-        .map(|text| match text.split_once('=') {
-            Some((key, label)) if !key.is_empty() => Ok((key.to_owned(), label.to_owned())),
-            _ => Err(value(field, text, "key=value")),
-        })
-        .collect()
+    let mut all = Vec::new();
+    for text in texts {
+        match text.split(',').map(|part| pair(field, part)).collect::<Result<Vec<_>, _>>() {
+            Ok(several) => all.extend(several),
+            Err(_) => all.push(pair(field, text)?),
+        }
+    }
+    Ok(all)
+}
+
+fn pair(field: &'static str, text: &str) -> Result<(String, String), ConfigError> {
+    match text.split_once('=') {
+        Some((key, what)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), what.trim().to_owned())),
+        _ => Err(value(field, text, "key=value")),
+    }
 }
 
 /// Names are such as keys of labels, and there are only so many.
@@ -424,7 +470,7 @@ fn data_sources(texts: &[String]) -> Result<Vec<(String, String)>, ConfigError> 
     if texts.len() > HOST_ITEMS_MAX {
         return Err(value("data-source", &texts.len().to_string(), "at most 64 of them"));
     }
-    let sources = labels("data-source", texts)?;
+    let sources = texts.iter().map(|text| pair("data-source", text)).collect::<Result<Vec<_>, _>>()?;
     for (name, what) in &sources {
         let fine = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.len() > 63 || !name.chars().all(fine) || what.len() > 200 {
@@ -477,6 +523,27 @@ pub(super) const JOIN_DEADLINE: Duration = Duration::from_secs(30);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn file_as_people_write_it_is_understood_or_its_slip_is_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("agent.toml");
+        let read = |text: &str| {
+            std::fs::write(&path, format!("\u{feff}name = 'n'\r\n{text}")).unwrap();
+            AgentOptions { config: Some(path.clone()), ..Default::default() }.layered()
+        };
+        let text =
+            "cpu = 4\ncost = 0.05\nlog = 'debug'\nlink = '100m'\nlabels = ['zone = north', 'rack=2,row=7']";
+        let options = read(text).unwrap();
+        let config = options.resolve().unwrap();
+        assert_eq!((config.capacity.cpu, config.traits.cost), (MilliCpu(4_000), Some(50)));
+        assert_eq!(options.log.as_deref(), Some("debug"));
+        let labels = [("zone", "north"), ("rack", "2"), ("row", "7")];
+        assert_eq!(config.labels, labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        assert_eq!(config.warnings, ["link: 100m is 1 bit/s: m is a thousandth; did you mean 100M?"]);
+        let named = read("hub = ['hub.example:7300']").unwrap_err().to_string();
+        assert!(named.contains("names of hosts are not looked up"), "{named}");
+    }
 
     #[test]
     fn options_of_flags_win_over_the_file_and_wrong_ones_are_named() {

@@ -1,6 +1,9 @@
 //! The scenarios that come with the program.
 
+use std::io;
 use std::path::Path;
+
+use codeco_protocol::text;
 
 use super::scenario::{Scenario, ScenarioError};
 
@@ -47,12 +50,18 @@ files! {
     "simulations/scenarios/alpine.graphml",
 }
 
+/// Largest scenario, manifest or topology.
+const FILE_BYTES_MAX: usize = 64 << 20;
+
 /// What is in a file that a scenario names: one in its folder, or one that comes with the program.
 pub(super) fn beside(folder: Option<&Path>, file: &str) -> Result<String, String> {
-    let own = folder.map(|folder| std::fs::read_to_string(folder.join(file)));
-    if let Some(Ok(text)) = own {
-        return Ok(text);
-    }
+    let own = match folder.map(|folder| read(&folder.join(file))) {
+        Some(Ok(text)) => return Ok(text),
+        Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(format!("{file}: {error}"));
+        }
+        own => own,
+    };
     let name = |path: &'static str| path.rsplit('/').next().unwrap_or(path);
     if let Some((_, text)) = FILES.iter().find(|(path, _)| name(path) == file) {
         return Ok((*text).to_owned());
@@ -63,6 +72,18 @@ pub(super) fn beside(folder: Option<&Path>, file: &str) -> Result<String, String
         "found no file {file} beside the scenario{why}: expected one there, or one of those that come with the program: {}",
         known.join(", ")
     ))
+}
+
+/// Reads a scenario, or a file that it names. XML may declare that it is in Latin-1 (XML 1.0, 4.3.3).
+pub(super) fn read(path: &Path) -> io::Result<String> {
+    text::read_file(path, FILE_BYTES_MAX).or_else(|error| {
+        let bytes =
+            if error.kind() == io::ErrorKind::InvalidData { std::fs::read(path)? } else { Vec::new() };
+        let latin: String = bytes.into_iter().map(char::from).collect();
+        let declared =
+            latin.split_once("?>").is_some_and(|(head, _)| head.to_uppercase().contains("ISO-8859-1"));
+        if declared { Ok(latin) } else { Err(error) }
+    })
 }
 
 /// Names of the scenarios that come with the program, and what each is for.

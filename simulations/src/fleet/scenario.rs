@@ -478,7 +478,7 @@ impl Scenario {
     /// [`ScenarioError`].
     pub fn read(path: &Path) -> Result<Self, ScenarioError> {
         let name = path.display().to_string();
-        let text = std::fs::read_to_string(path)
+        let text = super::builtin::read(path)
             .map_err(|source| ScenarioError::Read { path: name.clone(), source })?;
         Self::parse_in(path.parent(), &name, &text)
     }

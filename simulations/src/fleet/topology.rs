@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use roxmltree::{Document, Node};
+use roxmltree::{Document, Node, ParsingOptions};
 use serde::{Deserialize, Serialize};
 
 use super::scenario::Scenario;
@@ -106,7 +106,8 @@ impl Topology {
     /// # Errors
     /// [`TopologyError`] with the line, what is there, and what was expected.
     pub fn parse(file: &str, text: &str) -> Result<Self, TopologyError> {
-        let document = Document::parse(text).map_err(|error| TopologyError {
+        let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
+        let document = Document::parse_with_options(text, options).map_err(|error| TopologyError {
             file: file.into(),
             line: error.pos().row,
             found: error.to_string(),

@@ -116,8 +116,12 @@ pub fn write_assignment(path: &Path, assignment: &[u32]) -> Result<(), FileError
     std::fs::rename(&beside, path).map_err(io)
 }
 
+/// Largest model: that of 5,000 machines has 50 MB of distances.
+const FILE_BYTES_MAX: usize = 1 << 30;
+
 fn read(path: &Path) -> Result<String, FileError> {
-    std::fs::read_to_string(path).map_err(|error| FileError::Io { path: path.to_owned(), error })
+    codeco_protocol::text::read_file(path, FILE_BYTES_MAX)
+        .map_err(|error| FileError::Io { path: path.to_owned(), error })
 }
 
 /// The numbers of a file, one after the other.

@@ -82,8 +82,10 @@ pub fn read(data: &Path, name: &str) -> Result<Trace, TraceError> {
     Ok(Trace { nodes: parse(data.join(NODES), parse_nodes)?, pods: parse(data.join(pods), parse_pods)? })
 }
 
+const FILE_BYTES_MAX: usize = 1 << 30;
+
 fn parse<T>(path: PathBuf, parse: fn(&str) -> Result<Vec<T>, Fault>) -> Result<Vec<T>, TraceError> {
-    match std::fs::read_to_string(&path) {
+    match codeco_protocol::text::read_file(&path, FILE_BYTES_MAX) {
         Ok(text) => parse(&text).map_err(|fault| TraceError::Text { path, fault }),
         Err(source) => Err(TraceError::File { path, source }),
     }

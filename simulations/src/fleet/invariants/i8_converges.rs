@@ -112,16 +112,16 @@ impl World {
     /// others of its service that a change has stopped at.
     fn waits_for_room(&self, app: &App, service: &ServiceSpec, replica: &ReplicaId, copies: &[Copy]) -> bool {
         match copies {
-            [] => !self.fits_somewhere(service, None),
+            [] => !self.fits_somewhere(app, service, None),
             [(.., generation, State::Ready)] if *generation < service.spec.generation => {
                 let running = self.running();
                 let stuck = |index: u32| {
                     let id = ReplicaId { index, ..replica.clone() };
                     match running.get(&id).map_or(&[][..], Vec::as_slice) {
-                        [] => !self.fits_somewhere(service, None),
+                        [] => !self.fits_somewhere(app, service, None),
                         [(at, token, generation, _)] => {
                             *generation < service.spec.generation
-                                && !self.fits_somewhere(service, Some((*at, *token)))
+                                && !self.fits_somewhere(app, service, Some((*at, *token)))
                         }
                         _ => false,
                     }
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Whether a node has room for a copy of a service, if one that runs makes way.
-    fn fits_somewhere(&self, service: &ServiceSpec, instead: Option<(usize, Token)>) -> bool {
+    fn fits_somewhere(&self, app: &App, service: &ServiceSpec, instead: Option<(usize, Token)>) -> bool {
         self.nodes().any(|(at, machine, node)| {
             let ledger = machine.process.as_ref().and_then(|process| process.ledger.as_ref());
             let mut free = ledger.map(codeco_placement::ledger::Ledger::free).unwrap_or_default();
@@ -146,6 +146,28 @@ impl World {
             }
             service.spec.resources.fits_in(&free)
                 && service.node_selector.iter().all(|wanted| node.ledger.labels.contains(wanted))
+                && self.has_links_for(app, service, at)
+        })
+    }
+
+    /// Whether links are declared on the way from a node to all other ends of a service's ASSURED channels.
+    fn has_links_for(&self, app: &App, service: &ServiceSpec, at: usize) -> bool {
+        let context = &app.spec.context;
+        let reserved = context.channels.iter().filter(|channel| channel.reserves().is_some());
+        let others: Vec<_> = reserved.filter_map(|channel| channel.other_end(&service.name)).collect();
+        let is_other = |replica: &ReplicaId| replica.app == context.uid && others.contains(&&replica.service);
+        let declares = |at: usize, uplink: bool| {
+            let node = self.machines[at].node.as_ref();
+            node.is_some_and(|node| {
+                node.ledger.traits.link.is_some() && (!uplink || node.elector.lead.uplink.is_some())
+            })
+        };
+        let mut ends = self
+            .nodes()
+            .filter(|(_, _, node)| node.runtime.processes().any(|p| is_other(&p.workload.replica)));
+        ends.all(|(end, machine, _)| {
+            let uplink = machine.cluster() != self.machines[at].cluster();
+            end == at || (declares(at, uplink) && declares(end, uplink))
         })
     }
 
