@@ -80,8 +80,12 @@ impl Failure {
         let count = details.len();
         let plural = if count == 1 { "" } else { "s" };
         let message = format!("{count} error{plural}, nothing was applied");
-        let mut failure = Self::new(ExitClass::InvalidManifest, codes::INVALID_MANIFEST, message)
-            .next("correct the fields named and apply again");
+        let next =
+            match details.iter().any(|error| !matches!(error.field.rsplit('.').next(), Some("" | "kind"))) {
+                true => "correct the fields named and apply again",
+                false => "change the file as said above and apply again",
+            };
+        let mut failure = Self::new(ExitClass::InvalidManifest, codes::INVALID_MANIFEST, message).next(next);
         failure.body.details = details;
         failure
     }

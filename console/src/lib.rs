@@ -46,7 +46,8 @@ struct Cli {
     context: Option<String>,
     /// File of contexts [default: ~/.config/codeco/contexts.yaml].
     #[arg(long, global = true, env = "CODECO_CONFIG", value_name = "FILE")]
-    contexts: Option<PathBuf>,
+    // Not a path: clap refuses an empty one, and an empty variable means that none is set.
+    contexts: Option<OsString>,
     #[command(subcommand)]
     command: Command,
 }
@@ -136,8 +137,8 @@ fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) 
         Err(error) => return told(&error, &mut session),
     };
     session.context = cli.context.filter(|name| !name.is_empty());
-    if let Some(path) = cli.contexts.filter(|path| !path.as_os_str().is_empty()) {
-        session.contexts = path;
+    if let Some(path) = cli.contexts.filter(|path| !path.is_empty()) {
+        session.contexts = path.into();
     }
     let result = match cli.command {
         Command::Dev(command) => command.run(&mut session),

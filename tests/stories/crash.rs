@@ -50,7 +50,7 @@ impl Rough {
             1..=4 => {
                 let size = (self.random.u32(1..=4), self.random.u32(1..=3));
                 let file = self.fleet.write_manifest(name, &app(name, size.0, size.1))?;
-                Some((Some(size), self.fleet.begin(&["apply", "-f", &file])?))
+                Some((Some(size), self.fleet.begin(&["apply", "-f", &file, "--timeout", "1s"])?))
             }
             _ => None,
         };
@@ -87,7 +87,7 @@ impl Rough {
             Some(size) if output.status.success() => self.wanted.insert(name, size),
             None if output.status.success() => self.wanted.remove(name),
             _ => {
-                assert!(said.contains("[app-deleting]"), "{name}: {said}");
+                assert!(said.contains("is being deleted; replicas left"), "{name}: {said}");
                 None
             }
         };

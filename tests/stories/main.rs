@@ -24,6 +24,7 @@ mod kubernetes_install;
 mod kubernetes_scheduler;
 mod learning;
 mod leaving;
+mod life;
 mod looking;
 mod machine_faults;
 mod monitoring;
@@ -71,6 +72,7 @@ fn main() -> ExitCode {
             restart::STORIES,
             adoption::STORIES,
             rebalance::STORIES,
+            life::STORIES,
             rollout::STORIES,
             looking::STORIES,
             hubless::STORIES,

@@ -35,7 +35,7 @@ pub struct Applied {
     pub generation: u64,
     /// On how many members the specification is durable.
     pub durable_on: u32,
-    /// Intents that were kept, but have no effect yet.
+    /// Fields without effect, and values that are most likely slips.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -106,6 +106,8 @@ pub struct LogQuery {
 pub trait Fleet: Send + Sync + 'static {
     /// Applications.
     async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError>;
+    /// Manifests of applications as their homes keep them, unchecked: an earlier version may have taken what this one refuses.
+    async fn manifests(&self, filter: Filter) -> Result<List<serde_json::Value>, ApiError>;
     /// Takes specifications.
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError>;
     /// What applying would do; nothing is changed.

@@ -32,8 +32,6 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 const CALL_MAX: Duration = Duration::from_secs(40);
 /// Largest answer read, in bytes.
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
-/// Largest manifest sent, in bytes: more the hub refuses.
-pub(crate) const MANIFEST_BYTES_MAX: usize = 1 << 20;
 
 /// Talks to the hub of one context.
 pub(crate) struct Client {

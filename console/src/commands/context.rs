@@ -1,12 +1,11 @@
 //! `codeco context`.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use codeco_hub::process::AdminAccess;
 use codeco_protocol::api::codes;
+use codeco_protocol::text;
 use serde::Serialize;
 
 use crate::client::Client;
@@ -16,7 +15,7 @@ use crate::render::{Cell, Column, Fields, Table, Width};
 use crate::session::{Output, Session};
 
 /// Longest file read, in bytes.
-const TEXT_LEN_MAX: u64 = 64 << 10;
+const TEXT_LEN_MAX: usize = 64 << 10;
 
 /// Subcommands of `context`.
 #[derive(Debug, Subcommand)]
@@ -129,6 +128,10 @@ impl ContextCommand {
 
 /// Keeps a context that can be used, and uses it.
 fn add(context: Context, session: &mut Session<'_>) -> Result<(), Failure> {
+    if context.token.is_empty() {
+        let failure = Failure::new(ExitClass::Error, codes::CONTEXTS, "there is no token in what was given");
+        return Err(failure.next("`codeco token create --api` prints one; no context was changed"));
+    }
     Client::new(&context)?;
     let name = context.name.clone();
     save_and_use(&session.contexts, context)?;
@@ -136,20 +139,13 @@ fn add(context: Context, session: &mut Session<'_>) -> Result<(), Failure> {
 }
 
 pub(crate) fn read(file: &Path, session: &mut Session<'_>) -> Result<String, Failure> {
-    let mut text = String::new();
-    let read = if file == Path::new("-") {
-        session.stdin.take(TEXT_LEN_MAX).read_to_string(&mut text)
-    } else {
-        File::open(file).and_then(|opened| opened.take(TEXT_LEN_MAX).read_to_string(&mut text))
+    let read = match file == Path::new("-") {
+        true => text::read(&mut *session.stdin, TEXT_LEN_MAX),
+        false => text::read_file(file, TEXT_LEN_MAX),
     };
-    match read {
-        Ok(_) => Ok(text),
-        Err(e) => Err(Failure::new(
-            ExitClass::Error,
-            codes::CONTEXTS,
-            format!("cannot read {}: {e}", file.display()),
-        )),
-    }
+    read.map_err(|e| {
+        Failure::new(ExitClass::Error, codes::CONTEXTS, format!("cannot read {}: {e}", file.display()))
+    })
 }
 
 fn list(shown: &[Shown], output: Output, session: &mut Session<'_>) -> Result<(), Failure> {

@@ -6,7 +6,8 @@ use clap::Args;
 use codeco_protocol::ids::{AppName, Namespace};
 
 use super::NamespaceArg;
-use super::apply::read_all;
+use super::manifests::read_all;
+use super::waiting::{WaitArgs, Waiter};
 use crate::failure::Failure;
 use crate::object::{Kind, checked, name_of};
 use crate::session::Session;
@@ -22,6 +23,8 @@ pub(crate) struct DeleteArgs {
     files: Vec<PathBuf>,
     #[command(flatten)]
     namespace: NamespaceArg,
+    #[command(flatten)]
+    wait: WaitArgs,
 }
 
 impl DeleteArgs {
@@ -31,13 +34,18 @@ impl DeleteArgs {
             let name = name_of(&self.object, Kind::App)?;
             all.push((checked(&self.namespace.namespace)?, checked(&name)?));
         }
-        for app in read_all(&self.files, session)?.into_iter().flat_map(|file| file.apps) {
+        for app in read_all(&self.files, session)? {
             all.push((checked(&app.metadata.namespace)?, checked(&app.metadata.name)?));
         }
         let client = session.client()?;
-        for (namespace, name) in all {
-            client.delete(&namespace, &name)?;
+        for (namespace, name) in &all {
+            client.delete(namespace, name)?;
             writeln!(session.stdout, "app/{name} deleting")?;
+        }
+        let waiter = Waiter::new(&client, &self.wait);
+        for (namespace, name) in all.iter().filter(|_| self.wait.wait) {
+            waiter.gone(session, namespace, name)?;
+            writeln!(session.stdout, "app/{name} deleted")?;
         }
         Ok(())
     }

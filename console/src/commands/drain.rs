@@ -94,7 +94,7 @@ impl DrainArgs {
         let (began, mut known) = (Instant::now(), before.len());
         loop {
             let rest = left(&client, &place)?;
-            if table && rest.len() != known {
+            if table && rest.len() != known && !rest.is_empty() {
                 writeln!(session.stdout, "{place} {} left: {}", rest.len(), names(&rest))?;
                 session.stdout.flush()?;
             }
@@ -170,7 +170,8 @@ fn find(client: &Client, name: &str) -> Result<Place, Failure> {
     nodes.retain(|node| node.name.as_str() == wanted || format!("{}/{}", node.cluster, node.name) == wanted);
     match (nodes.len(), nodes.pop()) {
         (1, Some(node)) => Ok(Place::Node(node.cluster, node.name)),
-        (0, _) | (_, None) => Err(Failure::not_found(format!("node/{wanted}")).next("codeco get nodes")),
+        (0, _) | (_, None) => Err(Failure::not_found(format!("node/{wanted}"))
+            .next("`codeco get nodes` lists them; a cluster is written cluster/NAME")),
         (count, _) => Err(Failure::usage(format!("{count} clusters have a node called {wanted}"))
             .next("write CLUSTER/NODE")),
     }

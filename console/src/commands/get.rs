@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::builder::PossibleValue;
+use clap::{Args, ValueEnum};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     ActorView, AppView, CertView, ClusterView, DecisionView, EventView, LinkView, List, ModelView,
     NAMESPACE_DEFAULT, NodeView, ReplicaView, Selector,
 };
 
+use super::manifests::text_of;
 use super::now;
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
@@ -19,6 +21,29 @@ use crate::session::{Output, Session};
 
 /// Pause between two looks of `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
+
+/// The usual forms of output, and manifests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Usual(Output),
+    Manifest,
+}
+
+impl ValueEnum for Format {
+    fn value_variants<'a>() -> &'a [Self] {
+        use Output::{Json, Table, Wide, Yaml};
+        &[Self::Usual(Table), Self::Usual(Wide), Self::Usual(Json), Self::Usual(Yaml), Self::Manifest]
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        match self {
+            Self::Usual(output) => output.to_possible_value(),
+            Self::Manifest => {
+                Some(PossibleValue::new("manifest").help("Applications as they were applied, for `apply`"))
+            }
+        }
+    }
+}
 
 /// Arguments of `get`.
 #[derive(Debug, Args)]
@@ -55,8 +80,8 @@ pub(crate) struct GetArgs {
     #[arg(long)]
     limit: Option<u32>,
     /// How to print.
-    #[arg(short, long, value_enum, default_value_t)]
-    output: Output,
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
     /// Go on, and print what changes.
     #[arg(short, long)]
     watch: bool,
@@ -76,7 +101,7 @@ impl GetArgs {
             since: None,
             selector: None,
             limit: None,
-            output,
+            output: Format::Usual(output),
             watch: false,
         }
     }
@@ -85,6 +110,12 @@ impl GetArgs {
         let (kind, name) = object::parse(&self.object)?;
         let filter = self.filter(kind)?;
         match kind {
+            Kind::App if self.output == Format::Manifest && !self.watch => {
+                manifests(session, name.as_deref(), filter)
+            }
+            _ if self.output == Format::Manifest => {
+                Err(Failure::usage("-o manifest is for apps, without --watch"))
+            }
             Kind::App => self.print::<AppView>(session, kind, name.as_deref(), &filter),
             Kind::Replica => self.print::<ReplicaView>(session, kind, name.as_deref(), &filter),
             Kind::Node => self.print::<NodeView>(session, kind, name.as_deref(), &filter),
@@ -140,7 +171,9 @@ impl GetArgs {
         if let (Some(name), true) = (name, list.items.is_empty()) {
             return Err(Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", R::PATH)));
         }
-        if let Some(yaml) = self.output.yaml() {
+        if let Format::Usual(output) = self.output
+            && let Some(yaml) = output.yaml()
+        {
             return match (name, list.items.as_slice()) {
                 (Some(_), [only]) => session.write_value(only, yaml),
                 _ => session.write_value(&list, yaml),
@@ -155,7 +188,11 @@ impl GetArgs {
     }
 
     fn width(&self, session: &Session<'_>) -> Width {
-        Width { wide: self.output == Output::Wide, all_namespaces: self.all_namespaces, paint: session.paint }
+        Width {
+            wide: self.output == Format::Usual(Output::Wide),
+            all_namespaces: self.all_namespaces,
+            paint: session.paint,
+        }
     }
 
     /// Prints rows that are new or changed, until somebody stops it. A hub that is away for a while is told once.
@@ -198,6 +235,17 @@ impl GetArgs {
             std::thread::sleep(WATCH_PAUSE);
         }
     }
+}
+
+fn manifests(session: &mut Session<'_>, name: Option<&str>, filter: Filter) -> Result<(), Failure> {
+    let filter = Filter { app: name.map(checked).transpose()?.or(filter.app), ..filter };
+    let list = session.client()?.list::<serde_json::Value>("manifests", &filter)?;
+    session.warn(&list.warnings)?;
+    if let (Some(name), true) = (name, list.items.is_empty()) {
+        return Err(Failure::not_found(format!("app/{name}")).next("codeco get apps -A"));
+    }
+    let texts = list.items.iter().map(text_of).collect::<Result<Vec<_>, _>>()?;
+    Ok(session.stdout.write_all(texts.join("---\n").as_bytes())?)
 }
 
 fn named<R: Row>(mut list: List<R>, name: Option<&str>) -> List<R> {

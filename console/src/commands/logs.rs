@@ -13,7 +13,7 @@ use crate::session::Session;
 /// Arguments of `logs`.
 #[derive(Debug, Args)]
 pub(crate) struct LogsArgs {
-    /// APP/SERVICE-INDEX as `codeco get replicas` shows it, or app/NAME SERVICE; without -INDEX copy 0 is meant.
+    /// APP/SERVICE-INDEX as `codeco get replicas` shows it, or app/NAME SERVICE; without -INDEX copy 0 is meant, without SERVICE the only one.
     #[arg(num_args = 1..=3, required = true, value_name = "REPLICA")]
     object: Vec<String>,
     /// Which container; the first if absent.
@@ -33,8 +33,20 @@ impl LogsArgs {
         let client = session.client()?;
         let apps = client.list::<AppView>("apps", &filter)?.items;
         let app = apps.into_iter().find(|app| app.name.as_str() == name);
-        let app = app.ok_or_else(|| Failure::not_found(format!("app/{name}")).next("codeco get apps"))?;
+        let app = app.ok_or_else(|| {
+            Failure::not_found(format!("app/{name}"))
+                .next("`codeco get apps -A` lists all; -n names another namespace")
+        })?;
         let services: Vec<&ServiceName> = app.services.iter().map(|service| &service.name).collect();
+        let copy = match (copy, services.as_slice()) {
+            (Some(copy), _) => copy,
+            (None, [only]) => only.to_string(),
+            (None, _) => {
+                let known: Vec<&str> = services.iter().map(|service| service.as_str()).collect();
+                return Err(Failure::usage(format!("logs of which service of app/{name}?"))
+                    .next(format!("codeco logs {name}/SERVICE, with one of: {}", known.join(", "))));
+            }
+        };
         let (service, index) = copy_of(&copy, &services).ok_or_else(|| {
             let known: Vec<&str> = services.iter().map(|service| service.as_str()).collect();
             Failure::not_found(format!("service {copy} of app/{name}"))
@@ -50,7 +62,7 @@ impl LogsArgs {
 }
 
 /// Application and copy in any spelling: `web/edge-2`, `replica/web/edge-2`, `app/web edge-2`, `app web edge-2`.
-fn replica_of(words: &[String]) -> Result<(String, String), Failure> {
+fn replica_of(words: &[String]) -> Result<(String, Option<String>), Failure> {
     let in_one = match words {
         [word] => Some(word.as_str()),
         [kind, word] if Kind::parse(kind) == Ok(Kind::Replica) => Some(word.as_str()),
@@ -60,19 +72,17 @@ fn replica_of(words: &[String]) -> Result<(String, String), Failure> {
         let parts: Vec<&str> = word.split('/').collect();
         return match parts.as_slice() {
             [kind, app, copy] if Kind::parse(kind) == Ok(Kind::Replica) => {
-                Ok(((*app).into(), (*copy).into()))
+                Ok(((*app).into(), Some((*copy).into())))
             }
-            [kind, _] if Kind::parse(kind) == Ok(Kind::App) => {
-                Err(Failure::usage(format!("logs of which service of {word}?"))
-                    .next(format!("codeco logs {word} SERVICE")))
-            }
-            [app, copy] if Kind::parse(app).is_err() => Ok(((*app).into(), (*copy).into())),
+            [kind, app] if Kind::parse(kind) == Ok(Kind::App) => Ok(((*app).into(), None)),
+            [app] => Ok(((*app).into(), None)),
+            [app, copy] if Kind::parse(app).is_err() => Ok(((*app).into(), Some((*copy).into()))),
             _ => Err(Failure::usage(format!("{word:?} is no replica"))
                 .next("write APP/SERVICE-INDEX, as `codeco get replicas` shows it")),
         };
     }
     match words.split_last() {
-        Some((copy, app)) => Ok((name_of(app, Kind::App)?, copy.clone())),
+        Some((copy, app)) => Ok((name_of(app, Kind::App)?, Some(copy.clone()))),
         None => Err(Failure::usage("logs of which replica?")),
     }
 }
@@ -97,9 +107,12 @@ mod tests {
             ["web/edge-2", "replica/web/edge-2", "replica web/edge-2", "app/web edge-2", "app web edge-2"]
         {
             let words: Vec<String> = text.split(' ').map(ToOwned::to_owned).collect();
-            assert_eq!(replica_of(&words).unwrap(), ("web".to_owned(), "edge-2".to_owned()), "{text}");
+            assert_eq!(replica_of(&words).unwrap(), ("web".to_owned(), Some("edge-2".to_owned())), "{text}");
         }
-        for wrong in ["web", "app/web", "replica/web", "node/web edge-2", "a/b/c"] {
+        for whole in ["web", "app/web"] {
+            assert_eq!(replica_of(&[whole.to_owned()]).unwrap(), ("web".to_owned(), None));
+        }
+        for wrong in ["replica/web", "node/web edge-2", "a/b/c"] {
             let words: Vec<String> = wrong.split(' ').map(ToOwned::to_owned).collect();
             assert!(replica_of(&words).is_err(), "{wrong}");
         }

@@ -14,14 +14,17 @@ mod explain;
 mod fault;
 mod get;
 mod logs;
+mod manifests;
 mod node;
 mod plan;
 mod rebalance;
 mod report;
+mod scale;
 mod simulate;
 mod take_over;
 mod token;
 mod version;
+mod waiting;
 
 pub(crate) use context::read as read_text;
 
@@ -45,6 +48,8 @@ pub(crate) enum Command {
     Apply(apply::ApplyArgs),
     /// What applying files would do: which replica would go where, and why. Nothing is changed.
     Plan(plan::PlanArgs),
+    /// Change the number of replicas of a service.
+    Scale(scale::ScaleArgs),
     /// Keep new work away from a node.
     Cordon(drain::PlaceArgs),
     /// Let work come again to a node or a cluster.
@@ -113,6 +118,7 @@ impl Command {
         match self {
             Self::Apply(args) => args.run(session),
             Self::Plan(args) => args.run(session),
+            Self::Scale(args) => args.run(session),
             Self::Cordon(args) => args.run(session, UpkeepWish::Cordoned),
             Self::Uncordon(args) => args.run(session, UpkeepWish::Open),
             Self::Drain(args) => args.run(session),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use codeco_protocol::api::{PlanView, PlannedAction, PlannedReplica, codes};
 
-use super::apply::read_all;
+use super::manifests::{read_all, text_of};
 use crate::failure::{ExitClass, Failure};
 use crate::render::clean;
 use crate::session::{Output, Session};
@@ -26,11 +26,11 @@ pub(crate) struct PlanArgs {
 
 impl PlanArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let files = read_all(&self.files, session)?;
+        let apps = read_all(&self.files, session)?;
         let client = session.client()?;
         let mut plans = Vec::new();
-        for file in files {
-            plans.extend(client.plan(&file.name, &file.text)?);
+        for app in &apps {
+            plans.extend(client.plan(&format!("app/{}", app.metadata.name), &text_of(app)?)?);
         }
         match self.output.yaml() {
             Some(yaml) => session.write_value(&plans, yaml)?,

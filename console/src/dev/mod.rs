@@ -76,6 +76,10 @@ pub(crate) struct DevCommand {
     once: bool,
 }
 
+fn counted(count: u32, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 fn failed(error: &LocalError) -> Failure {
     Failure::new(ExitClass::Error, codes::DEV_FAILED, error.to_string())
         .next("correct the cause and start again; what was started has been stopped")
@@ -118,8 +122,9 @@ impl DevCommand {
         };
         writeln!(
             session.stdout,
-            "starting a hub and {clusters} clusters of {} nodes, state in {}",
-            self.nodes,
+            "starting a hub and {} of {}, state in {}",
+            counted(clusters, "cluster"),
+            counted(self.nodes, "node"),
             state.display()
         )?;
         let took = fleet.start().map_err(|e| failed(&e))?;

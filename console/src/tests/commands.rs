@@ -40,6 +40,42 @@ fn apply_takes_files_folders_and_standard_input_in_order_and_delete_takes_them_b
 }
 
 #[test]
+fn apply_takes_hundreds_of_applications_from_windows_and_refuses_two_versions_of_one() {
+    let fixture = Fixture::new();
+    let folder = fixture.folder.path().join("manifests");
+    std::fs::create_dir(&folder).unwrap();
+    let all: Vec<String> = (0..100).map(|number| APP.replace("NAME", &format!("a{number}"))).collect();
+    let text = format!("\u{feff}{}", all.join("---\n").replace('\n', "\r\n"));
+    std::fs::write(
+        folder.join("ALL.YAML"),
+        text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>(),
+    )
+    .unwrap();
+    std::fs::write(folder.join("same.yaml"), &all[0]).unwrap();
+    let arguments = ["apply", "-f", folder.to_str().unwrap()];
+    assert_eq!(ok(&fixture, &arguments).stdout.lines().count(), 100);
+
+    std::fs::write(folder.join("same.yaml"), all[0].replace("image: i", "image: j")).unwrap();
+    let refused = fixture.run(&arguments).stderr;
+    assert!(refused.contains("\"a0\" a second time") && refused.contains("ALL.YAML"), "{refused}");
+    std::fs::write(folder.join("same.yaml"), b"a:\nb: Entr\xe9e").unwrap();
+    assert!(fixture.run(&arguments).stderr.contains("same.yaml: line 2 is not UTF-8"));
+    assert!(fixture.run(&["apply", "-f", "https://example.com/a.yaml"]).stderr.contains("curl"));
+    assert_eq!(fixture.fleet.calls().len(), 100);
+}
+
+#[test]
+fn context_takes_a_token_from_windows_and_none_that_is_empty() {
+    let fixture = Fixture::new();
+    assert!(
+        fixture.run_with(&["context", "add", "empty"], "\u{feff}\r\n").stderr.contains("there is no token")
+    );
+    let token = format!("\u{feff}{}\r\n", fixture.token_of(codeco_hub::api::ApiRole::Viewer));
+    assert_eq!(fixture.run_with(&["context", "add", "windows"], token).class, ExitClass::Done);
+    ok(&fixture, &["get", "nodes"]);
+}
+
+#[test]
 fn examples_of_this_repository_are_applied_as_they_are() {
     let fixture = Fixture::new();
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples/media-streaming");

@@ -292,6 +292,10 @@ impl Fleet for FakeFleet {
         Ok(list)
     }
 
+    async fn manifests(&self, _: Filter) -> Result<List<serde_json::Value>, ApiError> {
+        Ok(List::new("Manifest", Vec::new()))
+    }
+
     async fn certs(&self, _: Filter) -> Result<List<CertView>, ApiError> {
         let cert = CertView {
             member: "edge-1/edge-1-a".to_owned(),

@@ -22,6 +22,7 @@ const ROUTES: &[(&str, &str, &str, ApiRole)] = &[
     ("GET", "decisions", "", ApiRole::Viewer),
     ("GET", "actors", "", ApiRole::Viewer),
     ("GET", "logs/default/media/origin/0?tailBytes=10", "", ApiRole::Viewer),
+    ("GET", "manifests", "", ApiRole::Operator),
     ("POST", "apps", APP, ApiRole::Operator),
     ("DELETE", "apps/default/web", "", ApiRole::Operator),
     ("POST", "tokens", r#"{"scope":{"node":"edge-1"},"ttlSeconds":60}"#, ApiRole::Admin),

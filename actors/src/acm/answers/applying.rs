@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use codeco_placement::home::{AppSpec, ApplyError, ServiceSpec};
 use codeco_protocol::api::{CodecoApp, ErrorBody, ResolvedApp, codes};
+use codeco_protocol::gossip::View;
 use codeco_protocol::ids::{AppName, AppUid};
 use codeco_protocol::messages::AppContext;
 
 use super::fleet::{MemberFleet, error};
-use super::intents::without_effect;
+use super::intents::{beyond_processes, without_effect};
 use crate::acm::fleet::{ApiError, Applied};
-use crate::clock::wall_now;
+use crate::clock::{boot_now, wall_now};
 use crate::evidence::profile_on_wire;
 use crate::swm::actor::ask;
 
@@ -30,11 +31,29 @@ impl MemberFleet {
         })
     }
 
+    /// What of an application has no effect in this fleet, or is most likely a slip.
+    pub(super) fn warnings(&self, app: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
+        let (commons, mut warnings) = (&self.member.commons, without_effect(app, resolved));
+        let beyond = beyond_processes(resolved);
+        let runs_processes = |view: &View| {
+            view.host().is_some_and(|host| {
+                host.found.iter().any(|(fact, value)| fact == "runtime" && value == "process")
+            })
+        };
+        if !beyond.is_empty()
+            && (commons.with_views(|views| views.iter().any(runs_processes))
+                || runs_processes(&commons.own_view(boot_now())))
+        {
+            warnings.extend(beyond);
+        }
+        warnings
+    }
+
     pub(super) async fn apply_one(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         self.is_ours(&namespace, &name).await?;
-        let mut warnings = without_effect(app, &resolved);
+        let mut warnings = self.warnings(app, &resolved);
         warnings.extend(self.infeasible(app).await);
         let spec = app_spec(resolved, app);
         let applied = ask(&self.home, move |home, now, out| home.apply(now, wall_now(), spec, out))
@@ -91,12 +110,14 @@ impl MemberFleet {
 
 /// An application that the home does not take as things stand.
 pub(super) fn not_taken(name: &AppName, why: &ApplyError) -> ApiError {
-    let (status, code) = match why {
-        ApplyError::Deleting { .. } => (409, codes::APP_DELETING),
-        ApplyError::InDoubt => (503, codes::HOME_UNAVAILABLE),
-        ApplyError::Full => (409, codes::HUB_FULL),
+    let (status, code, next) = match why {
+        ApplyError::Deleting { .. } => {
+            (409, codes::APP_DELETING, "`codeco get replicas` shows what is left of it")
+        }
+        ApplyError::InDoubt => (503, codes::HOME_UNAVAILABLE, "apply again in some seconds"),
+        ApplyError::Full => (409, codes::HUB_FULL, "`codeco get apps -A` lists them"),
     };
-    error(status, code, Some(format!("app/{name}")), why.to_string(), "nothing was changed")
+    error(status, code, Some(format!("app/{name}")), why.to_string(), &format!("{next}; nothing was changed"))
 }
 
 /// The application as the home keeps it.

@@ -15,11 +15,13 @@ use codeco_protocol::identity::{Invitation, Registrar};
 use codeco_protocol::ids::{AppName, ClusterName, Identity, MemberId, Namespace, NodeName, ReplicaId, Role};
 
 use super::certs::CertAuthority;
-use super::views::{AppSnapshot, Copies, app_view, cluster_views, node_view, replica_views, snapshot};
+use super::views::{
+    AppSnapshot, Copies, app_view, cluster_views, node_view, ordered, replica_views, snapshot,
+};
 use crate::acm::api::{BrakeView, FaultWish, RebalanceView};
 use crate::acm::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken};
 use crate::acm::home::HomeRef;
-use crate::clock::boot_now;
+use crate::clock::{boot_now, wall_now};
 use crate::fabric::{InspectError, InspectRequest, inspect};
 use crate::mdm::selected;
 use crate::process::{Faults, Member, Reach};
@@ -179,6 +181,14 @@ impl Fleet for MemberFleet {
         Ok(warned("App", views, warnings))
     }
 
+    async fn manifests(&self, filter: Filter) -> Result<List<serde_json::Value>, ApiError> {
+        let (apps, warnings) = self.all_apps(&filter).await?;
+        let wanted = apps.iter().filter(|snapshot| matches(&filter, snapshot) && !snapshot.app.deleting);
+        let manifests =
+            wanted.filter_map(|snapshot| serde_json::from_str(&snapshot.app.spec.manifest_json).ok());
+        Ok(warned("Manifest", manifests.collect(), warnings))
+    }
+
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError> {
         let mut applied = Vec::with_capacity(apps.len());
         for app in &apps {
@@ -300,6 +310,11 @@ impl Fleet for MemberFleet {
         let nodes = self.nodes_now(&Filter::default());
         let mut clusters = cluster_views(&self.member.commons, &nodes, boot_now());
         clusters.retain(|cluster| filter.cluster.as_ref().is_none_or(|name| cluster.name == *name));
+        let drained =
+            self.look_at_home(|home| home.drained().cloned().collect::<Vec<_>>()).await.unwrap_or_default();
+        for cluster in clusters.iter_mut().filter(|cluster| drained.contains(&cluster.name)) {
+            cluster.conditions.push(ordered("Draining", &format!("cluster/{}", cluster.name), wall_now()));
+        }
         Ok(List::new("Cluster", clusters))
     }
 

@@ -6,10 +6,13 @@ use std::fmt::Display;
 
 use codeco_protocol::api::{
     CodecoApp, ComplianceClass, FailureTolerance, IntentView, QosClass, ResolvedApp, ResolvedService,
-    SecurityClass, Spread,
+    SecurityClass, Spread, ignored_by_processes, needs_kubernetes,
 };
 use codeco_protocol::demands::{Apart, Demands, Level, Priority, SpreadLimits};
 use codeco_protocol::workload::PartitionPolicy;
+
+/// Most fields in one warning.
+const FIELDS_NAMED_MAX: usize = 16;
 
 /// What an application demands of all its places.
 pub(super) fn demands_of(resolved: &ResolvedApp) -> Demands {
@@ -147,13 +150,41 @@ fn of_service(service: &ResolvedService) -> Vec<IntentView> {
 }
 
 /// One sentence for each intent of `app` that nothing acts on yet.
-pub(super) fn without_effect(_: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
-    let mut warnings = Vec::new();
+pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
+    let mut warnings = app.warnings();
     if let Some(channel) = resolved.channels.iter().find(|channel| channel.to_app.is_some()) {
         warnings.push(format!(
             "channel {} leads to another application: it counts for nothing in placement yet",
             channel.name
         ));
+    }
+    warnings
+}
+
+/// What nodes with the runtime `process` cannot do for an application: a sentence for each service.
+pub(super) fn beyond_processes(resolved: &ResolvedApp) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for service in &resolved.services {
+        let pod = serde_json::from_str(&service.workload.pod_spec_json).unwrap_or_default();
+        let mut needs = needs_kubernetes(&pod);
+        let images = service
+            .workload
+            .containers
+            .iter()
+            .enumerate()
+            .filter(|(_, container)| container.command.is_empty());
+        needs.extend(images.map(|(at, _)| format!("containers[{at}].image without a command")));
+        let (fields, effect) = match needs.is_empty() {
+            true => (ignored_by_processes(&pod), "has no effect"),
+            false => (needs, "needs Kubernetes: it does not start"),
+        };
+        if !fields.is_empty() {
+            let fields = fields[..fields.len().min(FIELDS_NAMED_MAX)].join(", ");
+            warnings.push(format!(
+                "service {}: {fields} {effect} on nodes with the runtime process",
+                service.name
+            ));
+        }
     }
     warnings
 }

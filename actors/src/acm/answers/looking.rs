@@ -121,6 +121,7 @@ impl MemberFleet {
                 Err(warning) => warnings.push(warning),
             }
         }
+        checks.extend(self.stuck(filter).await);
         DoctorView { now: wall_now(), hubs: self.hub_addresses(), checks, warnings }
     }
 

@@ -30,6 +30,7 @@ mod looking;
 mod naming;
 mod planning;
 mod rebalancing;
+mod stuck;
 mod views;
 
 pub use applying::app_spec;

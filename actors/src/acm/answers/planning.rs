@@ -12,7 +12,6 @@ use codeco_protocol::ids::{ClusterName, NodeName};
 
 use super::applying::{app_spec, not_taken};
 use super::fleet::{MemberFleet, error};
-use super::intents::without_effect;
 use crate::acm::fleet::ApiError;
 
 /// Pause between two looks at a plan.
@@ -24,7 +23,7 @@ impl MemberFleet {
     pub(super) async fn plan_one(&self, app: &CodecoApp) -> Result<PlanView, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
-        let mut warnings = without_effect(app, &resolved);
+        let mut warnings = self.warnings(app, &resolved);
         let spec = app_spec(resolved, app);
         let object = Some(format!("app/{name}"));
         let unavailable = |why: String| {

@@ -14,7 +14,7 @@ use codeco_protocol::gossip::{
     APPS_METERED_MAX, BrakeFact, ElectorateFact, EnergySource, Liveness, ReplicaFact, View,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::messages::{HeldPhase, NodeFacts, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BootTime, MicroJoules, WallTime};
 
@@ -486,6 +486,7 @@ pub(super) fn node_view(commons: &Commons, view: &View, now: BootTime) -> Option
         });
     }
     conditions.extend(super::certs::conditions(commons, view));
+    conditions.extend(facts.and_then(|facts| upkeep(facts, &cluster, member.started)));
     Some(NodeView {
         name,
         cluster,
@@ -506,6 +507,23 @@ pub(super) fn node_view(commons: &Commons, view: &View, now: BootTime) -> Option
         labels: facts.map(|facts| facts.labels.iter().cloned().collect()).unwrap_or_default(),
         facts: crate::mdm::fact_views(view, now),
     })
+}
+
+/// An operator's order that keeps work from a node.
+fn upkeep(facts: &NodeFacts, cluster: &ClusterName, since: WallTime) -> Option<Condition> {
+    let kind = if facts.draining { "Draining" } else { "Cordoned" };
+    facts.cordoned.then(|| ordered(kind, &format!("{cluster}/{}", facts.name), since))
+}
+
+/// The condition of a place that takes no work until it is uncordoned.
+pub(super) fn ordered(kind: &str, place: &str, since: WallTime) -> Condition {
+    Condition {
+        kind: kind.into(),
+        status: ConditionStatus::True,
+        reason: "OrderedByOperator".into(),
+        message: format!("it takes no new work until `codeco uncordon {place}`"),
+        last_transition_time: since,
+    }
 }
 
 /// Clusters: those whose lead describes them, and those of which only nodes are known.
@@ -560,6 +578,11 @@ pub(super) fn cluster_views(commons: &Commons, nodes: &[NodeView], now: BootTime
             conditions: Vec::new(),
             age_ms: node.age_ms,
         });
+    }
+    // No lead counts them, or its count is the past.
+    for row in rows.values_mut().filter(|row| row.status == ClusterStatus::NoLead) {
+        let own = || nodes.iter().filter(|node| node.cluster == row.name);
+        (row.nodes_ready, row.nodes) = (count(own().filter(|node| node.ready)), row.nodes.max(count(own())));
     }
     rows.into_values().collect()
 }

@@ -23,9 +23,9 @@ use crate::acm::fleet::ApiError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ApiRole {
-    /// Reads everything, logs too; no tokens can be read by anybody.
+    /// Reads everything but manifests, logs too; no tokens can be read by anybody.
     Viewer,
-    /// Also applies and deletes applications, removes nodes that are gone, and releases brakes.
+    /// Also reads manifests, applies and deletes applications, removes nodes that are gone, and releases brakes.
     Operator,
     /// Also makes join tokens and faults.
     Admin,
@@ -64,7 +64,10 @@ impl FromStr for ApiRole {
 /// The weakest role that may do this. What is not named here needs an admin.
 #[must_use]
 pub fn needed_role(method: &Method, path: &str) -> ApiRole {
-    if matches!(*method, Method::GET | Method::HEAD) {
+    if path == "/api/v1/manifests" {
+        // Values of variables may be passwords.
+        ApiRole::Operator
+    } else if matches!(*method, Method::GET | Method::HEAD) {
         ApiRole::Viewer
     } else if path == "/api/v1/apps"
         || path.starts_with("/api/v1/apps/")

@@ -14,6 +14,7 @@ use codeco_protocol::api::{
 };
 use codeco_protocol::identity::{Invitation, MEMBERS_PER_TOKEN_MAX};
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, ServiceName};
+use codeco_protocol::text;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -33,6 +34,8 @@ use crate::acm::fleet::{ApiError, Applied, Filter, LogQuery, NewToken};
 const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
 /// Most bytes of a log in one answer.
 const TAIL_BYTES_MAX: u32 = 4 << 20;
+/// Most applications of one request: each takes a round of bids, and a request has a deadline.
+const APPS_PER_REQUEST_MAX: usize = 64;
 /// Most characters of a file's name that are repeated in messages.
 const FILE_NAME_MAX: usize = 200;
 
@@ -53,6 +56,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
     let lists = lists!(
         Router::new(),
         "/api/v1/apps" => apps,
+        "/api/v1/manifests" => manifests,
         "/api/v1/replicas" => replicas,
         "/api/v1/nodes" => nodes,
         "/api/v1/clusters" => clusters,
@@ -241,10 +245,14 @@ async fn read_manifests(shared: &Arc<Shared>, request: Request) -> Result<Vec<Co
     let body = read_body(shared, request).await?;
     // Reading a large manifest takes long enough to keep others waiting.
     let read = tokio::task::spawn_blocking(move || {
-        let text = std::str::from_utf8(&body).map_err(|e| {
-            ApiError::invalid(format!("{name} is not UTF-8 at byte {}", e.valid_up_to())).about(&name)
-        })?;
-        load_manifests(&name, text).map_err(|errors| ApiError::manifest(&name, errors))
+        let text = text::decode(&body).map_err(|e| ApiError::invalid(format!("{name}: {e}")).about(&name))?;
+        let apps = load_manifests(&name, &text).map_err(|errors| ApiError::manifest(&name, errors))?;
+        if apps.len() > APPS_PER_REQUEST_MAX {
+            let message =
+                format!("{name} has {} applications, one request takes {APPS_PER_REQUEST_MAX}", apps.len());
+            return Err(ApiError::invalid(message).next("send them in parts, as `codeco apply` does"));
+        }
+        Ok(apps)
     });
     read.await.map_err(|e| {
         let message = format!("the reader of manifests failed: {e}");

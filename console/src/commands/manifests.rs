@@ -1,0 +1,105 @@
+//! Manifests from files, folders and standard input, all checked before the first is used.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use codeco_protocol::api::{
+    CodecoApp, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, ManifestError, codes, load_manifests,
+};
+use codeco_protocol::text;
+use serde::Serialize;
+
+use crate::failure::{ExitClass, Failure};
+use crate::session::Session;
+
+/// Most applications of one call, and so most files.
+const APPS_MAX: usize = FILE_DOCUMENTS_MAX;
+
+/// Reads and checks every file.
+pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<CodecoApp>, Failure> {
+    let files = paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat();
+    let (mut all, mut errors) = (Vec::new(), Vec::new());
+    let mut first_in: BTreeMap<(String, String), &Path> = BTreeMap::new();
+    for file in &files {
+        if files.len().max(all.len()) > APPS_MAX {
+            return Err(Failure::usage(format!("more than {APPS_MAX} files or applications"))
+                .next("give them in parts"));
+        }
+        let name = file.display().to_string();
+        let text = if name == "-" {
+            text::read(&mut *session.stdin, FILE_BYTES_MAX)
+        } else {
+            text::read_file(file, FILE_BYTES_MAX)
+        };
+        let apps = load_manifests(&name, &text.map_err(|error| unreadable(&name, &error))?);
+        for app in apps.map_err(|more| errors.extend(more)).unwrap_or_default() {
+            match first_in.insert((app.metadata.namespace.clone(), app.metadata.name.clone()), file) {
+                None => all.push(app),
+                // A file may be named beside its folder.
+                Some(_) if all.contains(&app) => {}
+                Some(first) => errors.push(second_time(&name, &app, first)),
+            }
+        }
+    }
+    if errors.is_empty() { Ok(all) } else { Err(Failure::manifests(errors)) }
+}
+
+/// One application as it is sent. Each has a request of its own, so that no limit of a request reaches a file.
+pub(super) fn text_of(manifest: &impl Serialize) -> Result<String, Failure> {
+    serde_yaml_ng::to_string(manifest)
+        .map_err(|error| Failure::new(ExitClass::Error, codes::OUTPUT, error.to_string()))
+}
+
+fn second_time(file: &str, app: &CodecoApp, first: &Path) -> ManifestError {
+    ManifestError {
+        file: file.to_owned(),
+        document: 0,
+        line: None,
+        field: "metadata.name".to_owned(),
+        found: format!("{:?} a second time", app.metadata.name),
+        expected: "one document for each application".to_owned(),
+        hint: Some(format!("the other one is in {}", first.display())),
+    }
+}
+
+/// The file itself, or the manifests of a folder in the order of their names.
+fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let name = path.display().to_string();
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let is_manifest = |path: &PathBuf| {
+        let end = path.extension().and_then(|end| end.to_str()).map(str::to_ascii_lowercase);
+        // macOS writes `._NAME` beside each file on foreign disks.
+        let is_fork = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._"));
+        path.is_file() && !is_fork && matches!(end.as_deref(), Some("yaml" | "yml" | "json"))
+    };
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(path).map_err(|e| unreadable(&name, &e))? {
+        files.push(entry.map_err(|e| unreadable(&name, &e))?.path());
+    }
+    files.retain(is_manifest);
+    files.sort();
+    if files.is_empty() {
+        let message = format!("{name} holds no .yaml, .yml or .json file");
+        return Err(Failure::new(ExitClass::NotFound, codes::NOT_FOUND, message).about(name));
+    }
+    Ok(files)
+}
+
+fn unreadable(name: &str, error: &io::Error) -> Failure {
+    let failure = |class, code| Failure::new(class, code, format!("cannot read {name}: {error}")).about(name);
+    match error.kind() {
+        io::ErrorKind::NotFound if name.contains("://") => {
+            let message = format!("{name} is an address, and only files are read");
+            Failure::new(ExitClass::NotFound, codes::UNREADABLE_FILE, message)
+                .next("fetch it first: curl -fsSL ADDRESS | codeco apply -f -")
+        }
+        io::ErrorKind::NotFound => failure(ExitClass::NotFound, codes::UNREADABLE_FILE),
+        io::ErrorKind::InvalidData => failure(ExitClass::InvalidManifest, codes::INVALID_MANIFEST),
+        io::ErrorKind::FileTooLarge => failure(ExitClass::InvalidManifest, codes::INVALID_MANIFEST)
+            .next("put fewer applications into one file"),
+        _ => failure(ExitClass::Error, codes::UNREADABLE_FILE),
+    }
+}

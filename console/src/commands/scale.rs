@@ -1,0 +1,64 @@
+//! `codeco scale`.
+
+use clap::Args;
+use codeco_protocol::api::{CodecoApp, Placement, REPLICAS_PER_SERVICE_MAX, load_manifests};
+use serde_json::Value;
+
+use super::NamespaceArg;
+use super::apply::apply_all;
+use super::waiting::WaitArgs;
+use crate::failure::Failure;
+use crate::object::{Kind, name_of};
+use crate::session::Session;
+
+/// Arguments of `scale`.
+#[derive(Debug, Args)]
+pub(crate) struct ScaleArgs {
+    /// app/NAME or app NAME.
+    #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
+    object: Vec<String>,
+    /// Replicas wanted, until a manifest is applied that says otherwise.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(..=i64::from(REPLICAS_PER_SERVICE_MAX)))]
+    replicas: u32,
+    /// Which service, where there are several.
+    #[arg(long)]
+    service: Option<String>,
+    #[command(flatten)]
+    namespace: NamespaceArg,
+    #[command(flatten)]
+    wait: WaitArgs,
+}
+
+impl ScaleArgs {
+    pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let name = name_of(&self.object, Kind::App)?;
+        let object = format!("app/{name}");
+        let kept = session.client()?.list::<Value>("manifests", &self.namespace.filter(Some(&name))?)?;
+        let kept =
+            kept.items.first().ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
+        let mut apps = load_manifests(&object, &kept.to_string()).map_err(Failure::manifests)?;
+        for app in &mut apps {
+            let service = self.service_of(app)?;
+            let placement = app.spec.placement.get_or_insert_with(Placement::default);
+            placement.services.entry(service).or_default().replicas = Some(self.replicas);
+        }
+        apply_all(session, &apps, &self.wait)
+    }
+
+    fn service_of(&self, app: &CodecoApp) -> Result<String, Failure> {
+        let names: Vec<&str> =
+            app.spec.services.iter().map(|service| service.service_name.as_str()).collect();
+        let next = format!("name one with --service: {}", names.join(", "));
+        match (self.service.as_deref(), names.as_slice()) {
+            (Some(service), _) if names.contains(&service) => Ok(service.to_owned()),
+            (Some(service), _) => {
+                Err(Failure::not_found(format!("service {service} of app/{}", app.metadata.name)).next(next))
+            }
+            (None, [only]) => Ok((*only).to_owned()),
+            (None, _) => {
+                Err(Failure::usage(format!("app/{} has {} services", app.metadata.name, names.len()))
+                    .next(next))
+            }
+        }
+    }
+}

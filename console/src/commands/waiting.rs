@@ -1,0 +1,146 @@
+//! Waiting until applications are ready, or gone.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use codeco_hub::fleet::{Applied, Filter};
+use codeco_protocol::api::{AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, codes};
+use codeco_protocol::ids::{AppName, Namespace};
+
+use crate::client::Client;
+use crate::failure::{ExitClass, Failure};
+use crate::render::clean;
+use crate::render::numbers::seconds;
+use crate::session::Session;
+
+/// Pause between two looks.
+const LOOK: Duration = Duration::from_millis(250);
+
+/// `--wait` and `--timeout`.
+#[derive(Debug, Args)]
+pub(crate) struct WaitArgs {
+    /// Return only when it is done: all replicas ready as specified, or the application gone.
+    #[arg(long)]
+    pub(super) wait: bool,
+    /// Longest wait, such as 90s or 10m; what was ordered goes on after it.
+    #[arg(long, value_parser = seconds, default_value = "5m", value_name = "TIME")]
+    timeout: u64,
+}
+
+/// One deadline for all that a command waits for.
+pub(super) struct Waiter<'a> {
+    client: &'a Client,
+    began: Instant,
+    timeout: Duration,
+}
+
+/// What a look has found.
+enum State {
+    Done,
+    Waits(String),
+    /// Waiting longer cannot help.
+    Stuck(String),
+}
+
+impl<'a> Waiter<'a> {
+    pub(super) fn new(client: &'a Client, args: &WaitArgs) -> Self {
+        Self { client, began: Instant::now(), timeout: Duration::from_secs(args.timeout) }
+    }
+
+    /// Waits until no application of this name is being deleted.
+    pub(super) fn gone(
+        &self,
+        session: &mut Session<'_>,
+        namespace: &Namespace,
+        name: &AppName,
+    ) -> Result<(), Failure> {
+        self.until(session, namespace, name, |app, replicas| match app {
+            Some(app) if app.phase == AppPhase::Deleting => {
+                State::Waits(format!("is being deleted; replicas left: {}", replicas.len()))
+            }
+            _ => State::Done,
+        })
+    }
+
+    /// Waits until every replica serves under the applied specification or a later one, or has finished.
+    pub(super) fn ready(&self, session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
+        self.until(session, &applied.namespace, &applied.name, |app, replicas| match app {
+            Some(app) if app.phase != AppPhase::Deleting => readiness(app, replicas, applied.generation),
+            _ => State::Stuck("was deleted meanwhile".to_owned()),
+        })?;
+        Ok(writeln!(session.stdout, "app/{} ready", applied.name)?)
+    }
+
+    fn until(
+        &self,
+        session: &mut Session<'_>,
+        namespace: &Namespace,
+        name: &AppName,
+        state: impl Fn(Option<&AppView>, &[ReplicaView]) -> State,
+    ) -> Result<(), Failure> {
+        let filter =
+            Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
+        let look = || {
+            let apps = self.client.list::<AppView>("apps", &filter)?;
+            let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
+            Ok::<_, Failure>(match (apps.items.first(), apps.warnings.first()) {
+                (None, Some(silent)) => State::Waits(format!("is not known: {silent}")),
+                (app, _) => state(app, &replicas),
+            })
+        };
+        let describe = format!("`codeco describe app/{name} -n {namespace}` shows its replicas and events");
+        let mut told = String::new();
+        loop {
+            let why = match look() {
+                Ok(State::Done) => return Ok(()),
+                Ok(State::Stuck(why)) => {
+                    return Err(Failure::new(
+                        ExitClass::Error,
+                        codes::APP_NOT_READY,
+                        format!("app/{name} {why}"),
+                    )
+                    .next(describe));
+                }
+                Ok(State::Waits(why)) => why,
+                Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
+                    format!("is not known: {}", failure.body.message)
+                }
+                Err(failure) => return Err(failure),
+            };
+            if self.began.elapsed() >= self.timeout {
+                let message = format!("after {} s app/{name} {why}", self.timeout.as_secs());
+                return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message).next(describe));
+            }
+            if why != told {
+                writeln!(session.stderr, "app/{name} {}", clean(&why))?;
+                told = why;
+            }
+            std::thread::sleep(LOOK);
+        }
+    }
+}
+
+fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State {
+    let is_changing =
+        app.conditions.iter().any(|c| c.kind == "Progressing" && c.status == ConditionStatus::True);
+    let is_current = app.observed_generation >= generation;
+    let open = || replicas.iter().filter(|replica| !replica.ready && replica.phase != ReplicaPhase::Finished);
+    let named = |replica: &ReplicaView| {
+        let why = if replica.message.is_empty() { String::new() } else { format!(": {}", replica.message) };
+        format!("{}-{} is {:?}{why}", replica.service, replica.index, replica.phase)
+    };
+    // A failed copy of an earlier specification is about to be replaced.
+    if let Some(failed) = open().find(|replica| replica.phase == ReplicaPhase::Failed).filter(|_| is_current)
+    {
+        return State::Stuck(format!("does not get ready: {}", named(failed)));
+    }
+    // A further copy on a silent node has no mandate, and keeps nobody waiting.
+    let is_whole = open().all(|replica| replica.mandate.is_none() && replica.token.is_some());
+    if is_current && !is_changing && is_whole {
+        return State::Done;
+    }
+    let first =
+        open().min_by_key(|replica| (replica.phase == ReplicaPhase::Stopping, replica.message.is_empty()));
+    let why = first.map_or_else(|| "copies are being replaced".to_owned(), named);
+    State::Waits(format!("has {} of {} replicas ready; {why}", app.replicas_ready, app.replicas_wanted))
+}
