@@ -12,7 +12,7 @@ use codeco_protocol::ids::{ClusterName, NodeName};
 
 use super::applying::{app_spec, not_taken};
 use super::fleet::{MemberFleet, error};
-use crate::acm::fleet::ApiError;
+use crate::acm::fleet::{ApiError, Filter};
 
 /// Pause between two looks at a plan.
 const LOOK: Duration = Duration::from_millis(10);
@@ -122,8 +122,13 @@ impl MemberFleet {
     ) -> Result<(), ApiError> {
         let object = Some(format!("cluster/{cluster}"));
         let name = cluster.clone();
+        // The home hears of a cluster a moment after `get clusters` lists it.
+        let is_listed =
+            !self.nodes_now(&Filter { cluster: Some(name.clone()), ..Filter::default() }).is_empty();
         let known = ask(&self.home, move |home, now, out| {
-            let known = home.clusters().any(|facts| facts.name == name) || home.drained().any(|d| *d == name);
+            let known = is_listed
+                || home.clusters().any(|facts| facts.name == name)
+                || home.drained().any(|d| *d == name);
             if known {
                 home.drain_cluster(now, &name, drained, out);
             }
