@@ -116,7 +116,9 @@ mod tests {
         let state = |process: &Path| fs::read_to_string(process.join("stat")).unwrap_or_default();
         assert!(!killed.exists() && !state(&left_below).contains(" S "));
         assert!(runs.path().exists() && other.try_wait().unwrap().is_none());
-        assert!(state(&other_below).contains("(sleep)"));
+        // It may still be the shell's copy of itself.
+        let below = state(&other_below);
+        assert!(!below.is_empty() && !below.contains(") Z "), "{below}");
         runs.sweep();
         other.wait().unwrap();
     }
