@@ -188,3 +188,9 @@ fn topology_in_latin_1_with_a_doctype_is_read_beside_a_scenario_from_windows() {
     let refused = Scenario::read(&path).unwrap_err().to_string();
     assert!(refused.contains("map.graphml: line 2 is not UTF-8"), "{refused}");
 }
+
+/// A move is ordered, the order is lost, the brake engages, and the new node comes back without the replica.
+#[test]
+fn replica_that_left_its_node_before_a_brake_is_not_held_for_that_node() {
+    keep_every_promise(&scenario("chaos"), 1_798_274_075_005_965..1_798_274_075_005_966);
+}

@@ -120,6 +120,11 @@ impl World {
         if let Some(process) = &mut self.machines[at].process {
             process.held_office = process.office();
         }
+        for output in &others {
+            if let ElectorOutput::Send { to, message: ControlMessage::Commit { replica, .. } } = output {
+                self.oracles.brakes.ordered.insert(replica.clone(), *to);
+            }
+        }
         if let Step::Leaving(some) = step {
             others.truncate(some);
         }

@@ -34,6 +34,8 @@ pub(crate) struct Brakes {
     moved: BTreeMap<(usize, Term), VecDeque<BootTime>>,
     /// Most within a second, of any cluster.
     pub(crate) most: u64,
+    /// The node that each replica was last ordered to run on. The order may never have arrived.
+    pub(crate) ordered: BTreeMap<ReplicaId, MemberId>,
 }
 
 impl Brakes {
@@ -93,7 +95,8 @@ impl Brakes {
             let missed = |name: &NodeName| {
                 lead.members().any(|(node, m)| m.lost && m.name == *name && Some(node) != told.by)
             };
-            let from = places.last(replica).is_some_and(|(_, name, _)| missed(name));
+            let is_back = told.by.is_some() && self.ordered.get(replica) == told.by.as_ref();
+            let from = !is_back && places.last(replica).is_some_and(|(_, name, _)| missed(name));
             let moves =
                 from && !told.replicas.contains(replica) && matches!(mandate.stage, Stage::Reserving(_));
             check(!moves, Invariant::Brakes, || {
