@@ -68,6 +68,7 @@ fn nodes_are_found_by_what_their_hosts_are(stage: &Stage) {
         fewer => Err(format!("{fewer} of 4")),
     });
     assert_eq!(count(&format!("kubernetes.io/arch={here},data-source/camera-1,fact/runtime=simulated")), 4);
+    assert_eq!(count("kubernetes.io/arch in (amd64,arm64)"), 4);
     assert_eq!(count("kubernetes.io/hostname in (node-1,node-9)"), 2);
     assert_eq!(count("kubernetes.io/hostname!=node-1,!missing"), 2);
     assert_eq!(count("data-source/camera-1!=rtsp://10.0.0.9/1"), 0);

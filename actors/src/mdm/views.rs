@@ -1,7 +1,7 @@
 //! Facts as people read and select them.
 
 use codeco_protocol::api::{FactSource, FactView, NodeView, Selector};
-use codeco_protocol::demands::Level;
+use codeco_protocol::demands::{ARCH_LABEL, Level, architecture};
 use codeco_protocol::gossip::{EnergyFact, HOST_ITEMS_MAX, View};
 use codeco_protocol::messages::{NodeFacts, watts};
 use codeco_protocol::units::{BootTime, MilliWatts};
@@ -88,8 +88,14 @@ impl std::fmt::Display for Thousandths {
 /// `data-source/NAME`.
 #[must_use]
 pub fn selected(node: &NodeView, selector: &Selector) -> bool {
+    let text = selector.to_string();
+    // An architecture has two names, and the node's is compared under the one that is asked for.
+    let as_asked = |has: &str| {
+        text.split([',', '=', '(', ')', ' ']).find(|word| architecture(word) == architecture(has))
+    };
     selector.matches(|key| {
-        node.labels.get(key).map(String::as_str).or_else(|| {
+        let label = node.labels.get(key).map(String::as_str);
+        label.filter(|_| key == ARCH_LABEL).and_then(as_asked).or(label).or_else(|| {
             let name =
                 key.strip_prefix("fact/").or_else(|| key.starts_with("data-source/").then_some(key))?;
             node.facts.iter().find(|fact| fact.name == name).map(|fact| fact.value.as_str())
