@@ -121,7 +121,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String>
             *words = expanded(words)?;
         }
     }
-    // Guards of earlier versions have started this container without variables in its command before.
+    // Under a guard of an earlier version a container starts again as it did the first time.
     let command = if pod.is_null() { launch.command } else { expanded(&launch.command)? };
     Ok(Prepared { command, surroundings: Surroundings { environment, user }, left, probes })
 }
