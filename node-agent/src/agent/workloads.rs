@@ -190,6 +190,12 @@ impl Workloads {
         self.member.events.tell(Note { kind, reason, object_kind: "Replica", object, message });
     }
 
+    /// Records an event about a replica of this node.
+    fn tell_of(&self, replica: &ReplicaId, kind: EventType, reason: &'static str, message: String) {
+        let object = self.member.replica_name(replica);
+        self.member.events.tell(Note { kind, reason, object_kind: "Replica", object, message });
+    }
+
     /// Stops, and tells the ledger once that is proven; until then it is tried again and again.
     async fn stop(self: Arc<Self>, replica: ReplicaId, token: Token, starts: Option<Gate>) {
         if let Some(starts) = starts {
@@ -225,13 +231,7 @@ impl Workloads {
     /// What a run that has ended has left for the next copy. What is no reference is told to people and left out.
     async fn left(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         self.runtime.left(replica, token).await.unwrap_or_else(|message| {
-            self.member.events.tell(Note {
-                kind: EventType::Warning,
-                reason: "CheckpointRefused",
-                object_kind: "Replica",
-                object: self.member.replica_name(replica),
-                message,
-            });
+            self.tell_of(replica, EventType::Warning, "CheckpointRefused", message);
             None
         })
     }
@@ -282,79 +282,47 @@ impl Workloads {
                 }
                 RuntimeEventKind::Restarting { container, delay } => {
                     self.note(&replica, token, |run| run.restarts += 1);
-                    self.member.events.tell(Note {
-                        kind: EventType::Warning,
-                        reason: "BackOff",
-                        object_kind: "Replica",
-                        object: self.member.replica_name(&replica),
-                        message: format!("container {container} is started again in {delay}"),
-                    });
+                    self.tell_of(
+                        &replica,
+                        EventType::Warning,
+                        "BackOff",
+                        format!("container {container} is started again in {delay}"),
+                    );
                     RuntimeFact::Starting
                 }
                 RuntimeEventKind::Unready { message } => {
-                    self.member.events.tell(Note {
-                        kind: EventType::Warning,
-                        reason: "Unhealthy",
-                        object_kind: "Replica",
-                        object: self.member.replica_name(&replica),
-                        message: message.clone(),
-                    });
+                    self.tell_of(&replica, EventType::Warning, "Unhealthy", message.clone());
                     self.note(&replica, token, |run| run.message = Some(message));
                     RuntimeFact::Starting
                 }
                 RuntimeEventKind::Finished => RuntimeFact::Finished,
                 RuntimeEventKind::Failed { message } => {
-                    self.member.events.tell(Note {
-                        kind: EventType::Warning,
-                        reason: "Failed",
-                        object_kind: "Replica",
-                        object: self.member.replica_name(&replica),
-                        message: message.clone(),
-                    });
+                    self.tell_of(&replica, EventType::Warning, "Failed", message.clone());
                     self.note(&replica, token, |run| run.message = Some(message));
                     RuntimeFact::Failed
                 }
                 RuntimeEventKind::LeaseExpired => {
-                    self.member.events.tell(Note {
-                        kind: EventType::Warning,
-                        reason: "LeaseExpired",
-                        object_kind: "Replica",
-                        object: self.member.replica_name(&replica),
-                        message: "stopped: this node's lease has ended and no lead has answered".into(),
-                    });
+                    self.tell_of(
+                        &replica,
+                        EventType::Warning,
+                        "LeaseExpired",
+                        "stopped: this node's lease has ended and no lead has answered".into(),
+                    );
                     RuntimeFact::Fenced
                 }
                 // Proven not to run: the ledger has it started again if it is wanted.
                 RuntimeEventKind::Lost { message } => {
-                    self.member.events.tell(Note {
-                        kind: EventType::Warning,
-                        reason: "Lost",
-                        object_kind: "Replica",
-                        object: self.member.replica_name(&replica),
-                        message,
-                    });
+                    self.tell_of(&replica, EventType::Warning, "Lost", message);
                     self.note(&replica, token, |run| run.pid = None);
                     RuntimeFact::Stopped
                 }
                 RuntimeEventKind::Leaving { message } => {
-                    self.member.events.tell(Note {
-                        kind: EventType::Normal,
-                        reason: "Leaving",
-                        object_kind: "Replica",
-                        object: self.member.replica_name(&replica),
-                        message: message.clone(),
-                    });
+                    self.tell_of(&replica, EventType::Normal, "Leaving", message.clone());
                     self.note(&replica, token, |run| run.message = Some(message));
                     RuntimeFact::Leaving
                 }
                 RuntimeEventKind::Rejected { message } => {
-                    self.member.events.tell(Note {
-                        kind: EventType::Warning,
-                        reason: "Rejected",
-                        object_kind: "Replica",
-                        object: self.member.replica_name(&replica),
-                        message: message.clone(),
-                    });
+                    self.tell_of(&replica, EventType::Warning, "Rejected", message.clone());
                     self.forget(&replica, token);
                     self.wanted.remove(&replica, token);
                     let left = self.left(&replica, token).await;
