@@ -70,7 +70,7 @@ fn replayed(path: &Path, step: u64) -> Option<(f64, f64)> {
     *steps.get(usize::try_from(step.checked_rem(steps.len() as u64)?).ok()?)?
 }
 
-/// What is wrong with a file of loads, for a warning.
+/// The first fault of a file of loads, for a warning.
 #[must_use]
 pub fn replay_trouble(path: &Path) -> Option<String> {
     let steps = match steps(path) {

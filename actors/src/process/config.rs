@@ -62,7 +62,7 @@ pub fn text_or_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Strin
 /// Reads the address of a member.
 ///
 /// # Errors
-/// What is expected instead.
+/// The text found, and the form expected.
 pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let expected = "expected a numeric address and a port, such as 10.0.0.5:7300 or [fd00::5]:7300";
     text.trim().parse().map_err(|_| format!("found {text:?}, {expected}: names of hosts are not looked up"))

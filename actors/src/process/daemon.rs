@@ -26,10 +26,10 @@ pub enum LogFormat {
 /// Options every long-running program has.
 #[derive(Debug, Clone, Args)]
 pub struct DaemonOptions {
-    /// What is logged, such as info or codeco_actors=debug [default: info, and less of libraries].
+    /// Filter of the log, such as info or codeco_actors=debug [default: info, and less of libraries].
     #[arg(long, env = "CODECO_LOG")]
     pub log: Option<String>,
-    /// How log lines look; they go to standard error [default: text].
+    /// Form of log lines; they go to standard error [default: text].
     #[arg(long, env = "CODECO_LOG_FORMAT", value_enum)]
     pub log_format: Option<LogFormat>,
     /// Stop in order when standard input ends: the parent that holds its other end has gone.

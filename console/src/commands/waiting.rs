@@ -34,7 +34,7 @@ pub(super) struct Waiter<'a> {
     timeout: Duration,
 }
 
-/// What a look has found.
+/// The result of one look.
 enum State {
     Done,
     Waits(String),

@@ -122,7 +122,7 @@ fn serve() -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the program is still wanted: files may have kept its preparation waiting beyond the lease.
+/// Checks that the program is still wanted: files may have kept its preparation waiting beyond the lease.
 fn may_start(guard: &mut Line, lease: &mut Option<BootTime>) -> bool {
     let now = boot_now();
     while let Some(order) = guard.receive() {

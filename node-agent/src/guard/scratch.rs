@@ -38,7 +38,7 @@ impl Scratch {
     }
 }
 
-/// What cannot be removed is left to the next guard.
+/// A folder that cannot be removed is left to the next guard.
 fn remove_in_background(folders: Vec<PathBuf>) {
     if !folders.is_empty() {
         let _ = thread::Builder::new()

@@ -31,7 +31,7 @@ impl MemberFleet {
         })
     }
 
-    /// What of an application has no effect in this fleet, or is most likely a slip.
+    /// Fields without effect in this fleet, and values that are most likely slips.
     pub(super) fn warnings(&self, app: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
         let (commons, mut warnings) = (&self.member.commons, without_effect(app, resolved));
         let beyond = beyond_processes(resolved);

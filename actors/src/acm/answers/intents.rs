@@ -161,7 +161,7 @@ pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<Str
     warnings
 }
 
-/// What nodes with the runtime `process` cannot do for an application: a sentence for each service.
+/// Fields that nodes with the runtime `process` cannot obey: a sentence for each service.
 pub(super) fn beyond_processes(resolved: &ResolvedApp) -> Vec<String> {
     let mut warnings = Vec::new();
     for service in &resolved.services {

@@ -16,7 +16,7 @@ use crate::guard::setup::Surroundings;
 const OWN_HOST: &str = "127.0.0.1";
 const MESSAGE_LEN_MAX: usize = 300;
 
-/// Why the check fails, if it does.
+/// Runs the check; the error is the reason for its failure.
 pub(super) fn run(probe: &Probe, surroundings: &Surroundings) -> Result<(), String> {
     let timeout = probe.timeout;
     let outcome = match &probe.check {

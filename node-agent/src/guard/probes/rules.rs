@@ -1,4 +1,4 @@
-//! When probes are asked, and what their outcomes decide (kubernetes.io, «Liveness, Readiness, and Startup Probes»).
+//! Timing of probes, and the verdicts of their outcomes (kubernetes.io, «Liveness, Readiness, and Startup Probes»).
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -10,7 +10,7 @@ use codeco_protocol::units::{BootTime, Micros};
 /// Longest pause between two checks of readiness while a container is not ready. Kubernetes asks sooner then, too.
 const UNREADY_PERIOD_MAX: Duration = Duration::from_secs(1);
 
-/// What probes have decided about a container.
+/// A decision of probes about a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::guard) enum Verdict {
     Ready,

@@ -1,4 +1,4 @@
-//! What a pod spec asks of a process beside its command: variables, volumes, a user.
+//! The demands of a pod spec beside its command: variables, volumes, a user.
 //!
 //! A container's init prepares it, because files may keep a reader waiting, and the guard must not wait.
 
@@ -36,7 +36,7 @@ pub(super) struct Setup {
     pub(super) scratch: Vec<u8>,
 }
 
-/// How a container's program and its probes are started.
+/// Environment and user of a container's program and its probes.
 #[derive(Clone)]
 pub(super) struct Surroundings {
     environment: BTreeMap<String, String>,

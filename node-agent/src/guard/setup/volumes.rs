@@ -14,7 +14,7 @@ use super::user::User;
 use super::{NodeFiles, file_name, items};
 use crate::guard::namespace;
 
-/// Where another user finds the file for the next copy: the guard's folder is closed to it.
+/// Path of the file for the next copy, for another user: the guard's folder is closed to it.
 const CHECKPOINT: &str = "/run/codeco-checkpoint";
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(super) struct Mount {
     read_only: bool,
 }
 
-/// What `container` mounts. Folders that the pod spec asks to be made are made.
+/// The mounts of `container`. Folders that the pod spec asks to be made are made.
 pub(super) fn of(
     pod: &Value,
     container: &Value,
