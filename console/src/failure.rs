@@ -9,40 +9,48 @@ use codeco_protocol::api::{ErrorBody, ErrorCode, ManifestError, codes};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExitClass {
     /// Nothing failed; also when whoever reads our output has closed it.
-    Done = 0,
+    Done,
     /// Anything else.
-    Error = 1,
+    Error,
     /// The command was called wrongly.
-    Usage = 2,
+    Usage,
     /// The object is not there.
-    NotFound = 3,
+    NotFound,
     /// The hub refused: no token, or a role that may not do this.
-    Refused = 4,
+    Refused,
     /// The hub cannot be reached.
-    Unreachable = 5,
+    Unreachable,
     /// The manifest is wrong.
-    InvalidManifest = 6,
+    InvalidManifest,
     /// Somebody did not answer in time.
-    Timeout = 7,
+    Timeout,
     /// `plan --detailed-exitcode`: applying would change something. The process exits with 2, as terraform does.
-    Changes = 102,
+    Changes,
     /// `doctor`: something was found that does not work. The process exits with 1.
-    Ailing = 103,
+    Ailing,
+    /// The exit code of a command that `exec` has run.
+    Status(u8),
 }
 
 impl ExitClass {
     /// The exit code of the process.
     pub(crate) fn code(self) -> u8 {
         match self {
-            Self::Changes => 2,
-            Self::Ailing => 1,
-            other => other as u8,
+            Self::Done => 0,
+            Self::Error | Self::Ailing => 1,
+            Self::Usage | Self::Changes => 2,
+            Self::NotFound => 3,
+            Self::Refused => 4,
+            Self::Unreachable => 5,
+            Self::InvalidManifest => 6,
+            Self::Timeout => 7,
+            Self::Status(code) => code,
         }
     }
 
     /// Whether nothing failed: then nothing is written to standard error.
     pub(crate) fn is_answer(self) -> bool {
-        matches!(self, Self::Done | Self::Changes | Self::Ailing)
+        matches!(self, Self::Done | Self::Changes | Self::Ailing | Self::Status(_))
     }
 }
 

@@ -333,9 +333,23 @@ spec:
                         nullable: true
                         type: integer
                     type: object
+                  each:
+                    description: One replica for each matching node or cluster, in
+                      place of `replicas`.
+                    enum:
+                    - node
+                    - cluster
+                    - ""
+                    nullable: true
+                    type: string
                   lostAfter:
                     description: How long a silent cluster keeps its right to a replica;
                       unset is for ever.
+                    nullable: true
+                    type: string
+                  minReady:
+                    description: Time that a copy must have run well to count as ready;
+                      unset is a moment without a probe, and none with one.
                     nullable: true
                     type: string
                   nodeSelector:
@@ -376,6 +390,10 @@ spec:
                       type: string
                     nullable: true
                     type: array
+                  schedule:
+                    description: Times at which a job runs, as in a crontab, in UTC.
+                    nullable: true
+                    type: string
                   services:
                     additionalProperties:
                       description: Where replicas may run, and what a partition may
@@ -410,9 +428,24 @@ spec:
                               nullable: true
                               type: integer
                           type: object
+                        each:
+                          description: One replica for each matching node or cluster,
+                            in place of `replicas`.
+                          enum:
+                          - node
+                          - cluster
+                          - ""
+                          nullable: true
+                          type: string
                         lostAfter:
                           description: How long a silent cluster keeps its right to
                             a replica; unset is for ever.
+                          nullable: true
+                          type: string
+                        minReady:
+                          description: Time that a copy must have run well to count
+                            as ready; unset is a moment without a probe, and none
+                            with one.
                           nullable: true
                           type: string
                         nodeSelector:
@@ -453,6 +486,11 @@ spec:
                             type: string
                           nullable: true
                           type: array
+                        schedule:
+                          description: Times at which a job runs, as in a crontab,
+                            in UTC.
+                          nullable: true
+                          type: string
                         spread:
                           description: How close together copies may be.
                           nullable: true
@@ -472,6 +510,15 @@ spec:
                               minimum: 0
                               nullable: true
                               type: integer
+                          type: object
+                        values:
+                          additionalProperties:
+                            additionalProperties:
+                              type: string
+                            type: object
+                          description: 'Variables by place: `CLUSTER`, or with `each:
+                            node` also `CLUSTER/NODE`.'
+                          nullable: true
                           type: object
                       type: object
                     description: Rules by service name.
@@ -495,6 +542,15 @@ spec:
                         minimum: 0
                         nullable: true
                         type: integer
+                    type: object
+                  values:
+                    additionalProperties:
+                      additionalProperties:
+                        type: string
+                      type: object
+                    description: 'Variables by place: `CLUSTER`, or with `each: node`
+                      also `CLUSTER/NODE`.'
+                    nullable: true
                     type: object
                 type: object
               qosClass:

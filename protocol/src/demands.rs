@@ -12,6 +12,8 @@ use crate::units::{BitsPerSecond, Micros, MilliWatts};
 
 /// Label of the region a node or a cluster is in, as in Kubernetes.
 pub const REGION_LABEL: &str = "topology.kubernetes.io/region";
+/// Label of a node with its name.
+pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// Label of a node with its [`architecture`].
 pub const ARCH_LABEL: &str = "kubernetes.io/arch";
 

@@ -19,6 +19,8 @@ pub mod identity;
 pub mod ids;
 pub mod messages;
 pub mod resources;
+pub mod schedule;
+pub mod settings;
 pub mod taints;
 pub mod text;
 pub mod token;

@@ -35,9 +35,10 @@ pub enum HeldPhase {
 }
 
 /// What the runtime says of a committed replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Default)]
 pub enum RunPhase {
     /// Not started: waits for a lease, or for the runtime.
+    #[default]
     Waiting,
     /// Started, not ready.
     Starting,

@@ -139,6 +139,12 @@ impl WorkloadSpec {
         self.containers.iter_mut().for_each(|container| container.set(name, value));
     }
 
+    /// It can finish.
+    #[must_use]
+    pub fn is_job(&self) -> bool {
+        self.restart != RestartPolicy::Always
+    }
+
     /// After a cold start of its cluster it waits for its home.
     #[must_use]
     pub fn asks_after_cold_start(&self) -> bool {

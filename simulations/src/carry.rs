@@ -342,7 +342,8 @@ impl World {
                     self.check_home_record(&record)?;
                     self.oracle.home_wrote(&record);
                     match &record {
-                        HomeRecord::HandedBack { replica, mandate } => {
+                        HomeRecord::HandedBack { replica, mandate }
+                        | HomeRecord::WrittenOff { replica, mandate, .. } => {
                             self.home.told.remove(&(replica.clone(), *mandate));
                         }
                         HomeRecord::Recalling { .. } => self.counts.recalls += 1,

@@ -132,7 +132,7 @@ impl Oracle {
         for (replica, m) in lead.mandates() {
             match m.stage {
                 Stage::Closing(p) => {
-                    self.closing.entry((replica.clone(), p.token)).or_insert(m.run == RunPhase::Ready);
+                    self.closing.entry((replica.clone(), p.token)).or_insert(m.placed.run == RunPhase::Ready);
                 }
                 Stage::Held(p) => {
                     self.closing.remove(&(replica.clone(), p.token));

@@ -61,7 +61,7 @@ fn elector(
     let stages = |core: &Elector| {
         let mandates = core.lead().mandates();
         mandates
-            .map(|(replica, m)| (replica.clone(), m.stage, m.recalled, m.run, m.placed_generation))
+            .map(|(replica, m)| (replica.clone(), m.stage, m.recalled, m.placed.run, m.placed.generation))
             .collect::<Vec<_>>()
     };
     let records =

@@ -113,7 +113,7 @@ fn decisions_add_up_and_name_winner_and_runner_up(stage: &Stage) {
         assert_eq!(chosen.contains('/'), decision.level == DecisionLevel::Node, "{chosen}");
     }
     assert!(decisions.items.iter().any(|decision| decision.runner_up.is_some()));
-    let text = stage.run(&["explain", APP]).ok();
+    let text = stage.run(&["explain", APP, "-o", "wide"]).ok();
     for word in ["chosen:", "runner-up:", "why:", "parts add up:   yes", "CONTRIBUTION", "token:", "INPUT"] {
         assert!(text.contains(word), "{word}: {text}");
     }

@@ -144,12 +144,12 @@ fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back
     dev.says("5 of 5 replicas ready in ");
     dev.says("explain app/media-streaming");
     let before = dev.memory();
-    assert_eq!(before.len(), 5, "{before:?}");
+    assert_eq!(before.len(), 7, "{before:?}");
     let running = dev.running();
     // What may run once only knows the file for its checkpoint, and so is among them.
     let mut all = processes_of(folder.path());
     all.retain(|process| process.contains(&format!(" {} ", program())));
-    assert_eq!(all.len(), 10, "dev, hub, and four agents with a guard each: {all:#?}");
+    assert_eq!(all.len(), 14, "dev, hub, and six agents with a guard each: {all:#?}");
     assert!(in_groups(&running).len() >= 5, "{running:?}");
 
     let in_use =

@@ -194,7 +194,7 @@ fn twin_is_near(seen: &Seen) -> Result<(), String> {
 }
 
 fn intents_are_told(fleet: &Fleet) {
-    let text = fleet.codeco(&["explain", "app/decentralised-grids"]).unwrap();
+    let text = fleet.codeco(&["explain", "app/decentralised-grids", "-o", "wide"]).unwrap();
     for told in
         ["complianceClass High: only nodes that declare", "appEnergyLimit 5 %", "residency: only in eu-edge"]
     {

@@ -192,7 +192,7 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     let alone = alone.unwrap()["name"].as_str().unwrap();
     assert!(alone.ends_with("node-1"), "{advised:#}");
     assert!(!advised["chosen"].as_str().unwrap().ends_with("node-1"), "{advised:#}");
-    let told = stage.run(&["explain", "app/advised"]).ok();
+    let told = stage.run(&["explain", "app/advised", "-o", "wide"]).ok();
     println!("{told}");
     assert!(
         told.contains("advice") && told.contains("load-forecast/") && told.contains(", active"),

@@ -83,22 +83,15 @@ fn replica_leaves_a_node_that_lacks_its_secret_and_upkeep_is_shown() {
     let secret = stage.folder().join("fleet/agents/edge-1-node-2/secrets/default/db");
     std::fs::create_dir_all(&secret).unwrap();
     std::fs::write(secret.join("KEY"), "it\n").unwrap();
-    let shows = |kind: &str, status: &str| {
-        until(status, || {
-            let table = stage.run(&["get", kind]).ok();
-            if table.contains(status) { Ok(()) } else { Err(table) }
-        });
-    };
     stage.run(&["cordon", "edge-1/node-2"]).ok();
     stage.run(&["drain", "edge-1/node-3"]).ok();
-    shows("nodes", "Ready,Cordoned");
-    shows("nodes", "Ready,Draining");
+    stage.shows(&["get", "nodes"], "Ready,Cordoned");
+    stage.shows(&["get", "nodes"], "Ready,Draining");
     assert!(stage.run(&["doctor"]).stdout.contains("codeco uncordon edge-1/node-2"));
 
-    let container =
-        json!({"envFrom": [{"secretRef": {"name": "db"}}], "resources": {"limits": {"cpu": "100m"}}});
+    let container = json!({"envFrom": [{"secretRef": {"name": "db"}}], "lifecycle": {"preStop": {"sleep": {"seconds": 1}}}});
     let applied = stage.run_with(&["apply", "-f", "-"], &manifest(&container, &json!({})));
-    assert!(applied.stderr.contains("containers[0].resources.limits has no effect"), "{applied:?}");
+    assert!(applied.stderr.contains("containers[0].lifecycle has no effect"), "{applied:?}");
     stage.event("edge-1/node-1", "Unhealthy", "envFrom[0]: this node has no ", 1);
     stage.run(&["uncordon", "edge-1/node-2"]).ok();
     assert!(stage.replicas_ready()["shop/web-0"].starts_with("edge-1/node-2 "));
@@ -108,5 +101,5 @@ fn replica_leaves_a_node_that_lacks_its_secret_and_upkeep_is_shown() {
     });
     stage.run(&["delete", "app/shop", "--wait"]).ok();
     stage.run(&["drain", "cluster/edge-1"]).ok();
-    shows("clusters", "Ready,Draining");
+    stage.shows(&["get", "clusters"], "Ready,Draining");
 }

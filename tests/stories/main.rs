@@ -5,8 +5,10 @@
 mod adoption;
 mod attacker;
 mod brake;
+mod changes;
 mod console;
 mod crash;
+mod daily;
 mod dev_command;
 mod election;
 mod energy;
@@ -15,6 +17,7 @@ mod handover;
 mod hostile;
 mod hubless;
 mod identity;
+mod kinds;
 mod kubernetes;
 mod kubernetes_examples;
 mod kubernetes_faults;
@@ -37,6 +40,7 @@ mod restart;
 mod rollout;
 mod stage;
 mod supervision;
+mod traffic;
 
 use std::process::ExitCode;
 
@@ -45,6 +49,8 @@ fn main() -> ExitCode {
     codeco_tests::story::main(
         env!("CARGO_BIN_EXE_codeco-under-test"),
         &[
+            changes::STORIES,
+            traffic::STORIES,
             identity::STORIES,
             kubernetes_faults::STORIES,
             netlab::STORIES,
@@ -73,6 +79,8 @@ fn main() -> ExitCode {
             adoption::STORIES,
             rebalance::STORIES,
             life::STORIES,
+            daily::STORIES,
+            kinds::STORIES,
             rollout::STORIES,
             looking::STORIES,
             hubless::STORIES,

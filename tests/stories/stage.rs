@@ -23,6 +23,21 @@ pub(crate) fn until<T>(what: &str, look: impl FnMut() -> Result<T, String>) -> T
     codeco_tests::until(what, look).unwrap()
 }
 
+/// A manifest of services that each run a shell script: name, script, and further fields of the service.
+pub(crate) fn scripts(name: &str, services: &[(&str, &str, Value)], placement: &Value) -> Value {
+    let service = |(name, script, further): &(&str, &str, Value)| {
+        let mut service = further.clone();
+        service["serviceName"] = (*name).into();
+        service["podspec"]["containers"] =
+            serde_json::json!([{"name": "main", "command": ["sh", "-c", script]}]);
+        service
+    };
+    serde_json::json!({
+        "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "CodecoApp", "metadata": {"name": name},
+        "spec": {"codecoapp-msspec": services.iter().map(service).collect::<Vec<_>>(), "placement": placement},
+    })
+}
+
 /// What a call of the command did.
 #[derive(Debug)]
 pub(crate) struct Ran {
@@ -181,6 +196,21 @@ impl Stage {
         all.extend(["-o", "json"]);
         let list: Value = serde_json::from_str(&self.run(&all).ok()).unwrap();
         list["items"].as_array().expect("a list has items").clone()
+    }
+
+    /// Applies a manifest, and waits until it is ready or has finished.
+    #[track_caller]
+    pub(crate) fn put(&self, manifest: &Value) {
+        self.run_with(&["apply", "-f", "-", "--wait", "--timeout", "90s"], &manifest.to_string()).ok();
+    }
+
+    /// Repeats a command until it prints `text`.
+    #[track_caller]
+    pub(crate) fn shows(&self, arguments: &[&str], text: &str) -> String {
+        until(text, || {
+            let ran = self.run(arguments);
+            if ran.stdout.contains(text) { Ok(ran.stdout) } else { Err(format!("{ran:?}")) }
+        })
     }
 
     /// Applies a file and waits until all of it is ready.

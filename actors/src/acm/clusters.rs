@@ -1,14 +1,18 @@
 //! Clusters as their leads describe them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
-use codeco_placement::home::{Claim, ClusterFacts, Others};
+use codeco_placement::home::{Claim, ClusterFacts, HomeInput, NodeSeen, Others};
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::gossip::{Liveness, View, Views};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
+use super::home::HomeRef;
+use crate::clock::boot_now;
 use crate::fabric::Commons;
+use crate::swm::actor::CoreMessage;
 
 /// How a member reaches others.
 pub trait Reach {
@@ -40,6 +44,32 @@ impl Reach for Commons {
     fn point(&self, other: MemberId) -> Option<Coordinate> {
         Commons::point(self, other)
     }
+}
+
+/// Tells a home what is known of the others. One that is being restarted hears of them next time.
+pub fn tell_home(commons: &Commons, home: &HomeRef) {
+    let known = [
+        HomeInput::Clusters(cluster_facts(commons, boot_now())),
+        HomeInput::Keepers(keepers(commons)),
+        HomeInput::Others(others(commons)),
+    ];
+    let nodes = commons.home_wants_nodes.load(Ordering::Relaxed).then(|| HomeInput::Nodes(nodes(commons)));
+    for input in known.into_iter().chain(nodes) {
+        let _ = home.try_send(CoreMessage::Input(input));
+    }
+}
+
+/// The nodes that are alive, in their own words.
+pub(super) fn nodes(commons: &Commons) -> Vec<NodeSeen> {
+    let own = commons.own_view(boot_now());
+    let seen = |view: &View| {
+        let (cluster, facts) = (view.identity.cluster()?.clone(), view.member()?.node.as_ref()?);
+        Some(NodeSeen { cluster, id: view.identity.id, facts: facts.clone() })
+    };
+    let is_alive = |view: &&View| {
+        matches!(commons.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
+    };
+    commons.with_views(|views| views.iter().filter(is_alive).chain([&own]).filter_map(seen).collect())
 }
 
 /// Clusters by name, as known to this process.

@@ -6,7 +6,8 @@ use codeco_placement::ledger::Upkeep;
 use codeco_protocol::api::ShadowView;
 use codeco_protocol::api::{
     ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView, ErrorBody,
-    EventView, LinkView, List, ModelView, NodeView, PlanView, ReplicaView, RevokedView,
+    EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView, ReplicaView,
+    RevisionView, RevokedView,
 };
 use codeco_protocol::identity::Invitation;
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, Role, ServiceName};
@@ -83,6 +84,9 @@ impl Filter {
     }
 }
 
+/// A replica as people name it: namespace, application, service and index.
+pub type ReplicaName = (Namespace, AppName, ServiceName, u32);
+
 /// A replica's log to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogQuery {
@@ -108,6 +112,15 @@ pub trait Fleet: Send + Sync + 'static {
     async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError>;
     /// Manifests of applications as their homes keep them, unchecked: an earlier version may have taken what this one refuses.
     async fn manifests(&self, filter: Filter) -> Result<List<serde_json::Value>, ApiError>;
+    /// The last versions of an application, oldest first.
+    async fn history(&self, namespace: Namespace, name: AppName) -> Result<List<RevisionView>, ApiError>;
+    /// Replaces the copies of an application, or of one service, within their budget.
+    async fn restart(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, ApiError>;
     /// Takes specifications.
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError>;
     /// What applying would do; nothing is changed.
@@ -153,6 +166,12 @@ pub trait Fleet: Send + Sync + 'static {
     async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError>;
     /// A log, as raw bytes.
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError>;
+    /// The same from a mark on: a line with the next mark, then the bytes.
+    async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError>;
+    /// A step of a command in a replica.
+    async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError>;
+    /// Declares a cluster lost and removes its nodes; refused while one answers. Returns who may still tell of them.
+    async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError>;
     /// A join token for nodes of a cluster, the first of which perhaps founds its electorate, or for a hub.
     async fn create_token(
         &self,

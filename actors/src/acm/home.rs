@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use codeco_placement::home::{Home, HomeConfig, HomeInput, HomeNote, HomeOutput};
@@ -69,6 +70,7 @@ impl HomeEffects {
         if *told == apps {
             return;
         }
+        self.member.commons.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
         self.member.commons.set_home(home.apps().next().is_some());
         self.member.commons.publish(|state| {
             for uid in told.keys().filter(|uid| !apps.contains_key(uid)) {
@@ -128,6 +130,17 @@ impl HomeEffects {
                 name.to_string(),
                 format!("every cluster has given back its replicas of {namespace}/{name}"),
             ),
+            HomeNote::Stalled(id, generation, waited) => {
+                let message = format!(
+                    "its copy of generation {generation} has not been ready for {} s: the change goes no further until it is; \
+                     `codeco logs` shows what it writes, `codeco rollback` restores the version before",
+                    waited.0 / 1_000_000
+                );
+                replica(Warning, "RolloutStalled", &id, message)
+            }
+            HomeNote::Finished(id) => {
+                replica(Normal, "Finished", &id, "it has done its work, and is not run again".into())
+            }
             HomeNote::Accepted(id, cluster, node) => {
                 replica(Normal, "Accepted", &id, format!("cluster {cluster} runs it on node {node}"))
             }

@@ -118,7 +118,7 @@ fn counts(home: &Home) -> BTreeMap<(String, String), (u32, u32)> {
         .filter(|(_, app)| !app.deleting)
         .map(|(_, app)| {
             let context = &app.spec.context;
-            let wanted = app.spec.services.iter().map(|service| service.replicas).sum();
+            let wanted = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
             ((context.namespace.to_string(), context.name.to_string()), (wanted, ready(app)))
         })
         .collect()

@@ -80,6 +80,8 @@ pub struct Commons {
     pub(super) echoes: Mutex<super::echo::Echoes>,
     /// Whether this member speaks for applications, and so needs to reach all clusters.
     home: AtomicBool,
+    /// Its home has a service with one replica for each node, and is to hear of all nodes.
+    pub(crate) home_wants_nodes: AtomicBool,
     /// Where this member is in the network, once it knows.
     own_point: watch::Sender<Option<Coordinate>>,
     connected: watch::Sender<u64>,
@@ -150,6 +152,7 @@ impl Commons {
             foreign: Mutex::default(),
             echoes: Mutex::default(),
             home: AtomicBool::new(false),
+            home_wants_nodes: AtomicBool::new(false),
             own_point: watch::Sender::new(None),
             connected: watch::Sender::new(0),
             asking: Mutex::default(),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bincode::{Decode, Encode};
+use codeco_protocol::api::{ExecStep, LogMark};
 use codeco_protocol::ids::{AppName, Identity, MemberId, Namespace, ReplicaId};
 use codeco_protocol::transport::{PeerConnection, StreamKind};
 use codeco_protocol::wire::{self, WireMessage};
@@ -90,6 +91,19 @@ pub enum InspectRequest {
         /// Most moves.
         moves: u32,
     },
+    /// A container's log from a mark on: a line with the next mark, then the bytes.
+    FollowLogs {
+        /// The replica.
+        replica: ReplicaId,
+        /// The container; `None` is the first.
+        container: Option<String>,
+        /// At most so many bytes where there is no mark yet.
+        tail_bytes: u32,
+        /// The end of the last answer.
+        after: Option<LogMark>,
+    },
+    /// A step of a command in a replica; answered with an [`ExecView`](codeco_protocol::api::ExecView) in JSON.
+    Exec(ReplicaId, ExecStep),
 }
 
 impl WireMessage for InspectRequest {

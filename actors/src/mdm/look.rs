@@ -20,6 +20,8 @@ pub struct Looker {
     pub state: PathBuf,
     /// Name of the runtime.
     pub runtime: String,
+    /// The runtime `process` can set limits of processor and memory here.
+    pub limits: bool,
     /// Data sources that people have declared.
     pub data_sources: Vec<(String, String)>,
     /// Share of the disk that was last told to be free, in hundredths.
@@ -37,6 +39,7 @@ impl Looker {
         drop(told);
         let mut found = facts(&readings);
         found.push(("runtime".to_owned(), self.runtime.clone()));
+        found.extend(self.limits.then(|| ("limits".to_owned(), "cgroup".to_owned())));
         found.truncate(HOST_ITEMS_MAX);
         let data_sources = self.data_sources.iter().take(HOST_ITEMS_MAX).cloned().collect();
         // The runtimes there are start programs of the host: they keep no images.

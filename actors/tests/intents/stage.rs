@@ -269,7 +269,7 @@ impl Stage {
         self.post_of_home(out);
         for _ in 0..20 {
             self.run(50);
-            if let Some(plan) = self.home.finish_plan(self.now, request) {
+            if let Some(plan) = self.home.finish_plan(self.now, request, &mut Vec::new()) {
                 return plan;
             }
         }

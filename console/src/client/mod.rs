@@ -9,11 +9,13 @@ use std::time::Duration;
 
 use codeco_hub::api::{
     ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest, Forgotten,
-    LostView, NewApiToken, PanicRequest, RebalanceView, RevokeRequest, TailQuery, TokenRequest,
-    UpkeepRequest, VersionView,
+    LostView, NewApiToken, PanicRequest, RebalanceView, RestartRequest, RevokeRequest, TailQuery,
+    TokenRequest, UpkeepRequest, VersionView,
 };
-use codeco_hub::fleet::{Applied, Filter, LogQuery, NewToken};
-use codeco_protocol::api::{CaView, DoctorView, ErrorBody, List, PlanView, RevokedView, codes};
+use codeco_hub::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
+use codeco_protocol::api::{
+    CaView, DoctorView, ErrorBody, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
+};
 use codeco_protocol::identity::Expected;
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use serde::Serialize;
@@ -166,10 +168,44 @@ impl Client {
     }
 
     /// A log.
-    pub(crate) fn logs(&self, q: &LogQuery) -> Result<Vec<u8>, Failure> {
-        let tail = query(&TailQuery { container: q.container.clone(), tail_bytes: Some(q.tail_bytes) });
+    pub(crate) fn logs(&self, q: &LogQuery, after: Option<String>) -> Result<Vec<u8>, Failure> {
+        let tail =
+            query(&TailQuery { container: q.container.clone(), tail_bytes: Some(q.tail_bytes), after });
         let path = format!("logs/{}/{}/{}/{}{tail}", q.namespace, q.app, q.service, q.index);
         self.call(&Method::GET, &path, &[], None)
+    }
+
+    /// A step of a command in a replica.
+    pub(crate) fn exec(
+        &self,
+        (namespace, app, service, index): &ReplicaName,
+        step: &ExecStep,
+    ) -> Result<ExecView, Failure> {
+        self.json(&Method::POST, &format!("exec/{namespace}/{app}/{service}/{index}"), &to_json(step), None)
+    }
+
+    /// The last versions of an application, oldest first.
+    pub(crate) fn history(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+    ) -> Result<List<RevisionView>, Failure> {
+        self.json(&Method::GET, &format!("history/{namespace}/{name}"), &[], None)
+    }
+
+    /// Has copies replaced.
+    pub(crate) fn restart(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+        request: &RestartRequest,
+    ) -> Result<Applied, Failure> {
+        self.json(&Method::POST, &format!("apps/{namespace}/{name}/restart"), &to_json(request), None)
+    }
+
+    /// Removes a cluster for good.
+    pub(crate) fn forget_cluster(&self, cluster: &ClusterName) -> Result<Forgotten, Failure> {
+        self.json(&Method::POST, &format!("clusters/{cluster}/forget"), &[], None)
     }
 
     /// A new join token.
@@ -425,7 +461,7 @@ mod tests {
         assert_eq!(query(&Filter::default()), "");
         let filter = Filter { app: Some("web".parse().unwrap()), limit: Some(5), ..Filter::default() };
         assert_eq!(query(&filter), "?app=web&limit=5");
-        let tail = TailQuery { container: Some("a b&c=ä".to_owned()), tail_bytes: None };
+        let tail = TailQuery { container: Some("a b&c=ä".to_owned()), tail_bytes: None, after: None };
         assert_eq!(query(&tail), "?container=a%20b%26c%3D%C3%A4");
     }
 }

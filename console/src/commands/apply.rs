@@ -56,7 +56,7 @@ pub(super) fn apply_all(
     all.iter().filter(|_| wait.wait).try_for_each(|applied| waiter.ready(session, applied))
 }
 
-fn print(session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
+pub(super) fn print(session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
     let (name, action, generation) = (&applied.name, &applied.action, applied.generation);
     let held = match applied.durable_on {
         1 => "on 1 member".to_owned(),

@@ -19,12 +19,22 @@ pub(crate) enum ClusterCommand {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
+    /// Remove a cluster that is gone for good: it counts as lost, and its nodes are forgotten. Refused while one answers.
+    Forget {
+        /// Its name.
+        cluster: String,
+    },
 }
 
 impl ClusterCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let Self::Lost { cluster, output } = self;
-        let cluster: ClusterName = checked(cluster.strip_prefix("cluster/").unwrap_or(&cluster))?;
+        let (Self::Lost { cluster, .. } | Self::Forget { cluster }) = &self;
+        let cluster: ClusterName = checked(cluster.strip_prefix("cluster/").unwrap_or(cluster))?;
+        let Self::Lost { output, .. } = self else {
+            let forgotten = session.client()?.forget_cluster(&cluster)?;
+            writeln!(session.stdout, "cluster/{cluster} forgotten")?;
+            return session.warn(&forgotten.warnings);
+        };
         let lost = session.client()?.cluster_lost(&cluster)?;
         if let Some(yaml) = output.yaml() {
             return session.write_value(&lost, yaml);

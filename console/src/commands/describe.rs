@@ -3,8 +3,8 @@
 use clap::Args;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AppView, ClusterView, Condition, DecisionView, EnergyView, EventView, FactView, NodeView, ReplicaView,
-    rfc3339,
+    AppView, ClusterView, Condition, DecisionView, EnergyView, EventType, EventView, FactView, NodeView,
+    ReplicaView, rfc3339,
 };
 use codeco_protocol::units::WallTime;
 use std::fmt::Write as _;
@@ -165,7 +165,12 @@ impl Ask {
     fn events(&self, kind: Kind, name: &str) -> Result<String, Failure> {
         let mut events = self.client.list::<EventView>("events", &Filter::default())?.items;
         let object = format!("{kind}/{name}");
-        events.retain(|event| event.object.to_string() == object);
+        let of_replicas = format!("replica/{name}/");
+        events.retain(|event| {
+            let is_trouble = kind == Kind::App && event.kind == EventType::Warning;
+            event.object.to_string() == object
+                || (is_trouble && event.object.to_string().starts_with(&of_replicas))
+        });
         let first = events.len().saturating_sub(EVENTS_SHOWN);
         Ok(self.section("Events", &events[first..]))
     }

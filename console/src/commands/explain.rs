@@ -1,5 +1,7 @@
 //! `codeco explain`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use codeco_protocol::api::{DecisionLevel, DecisionView, List, NodeView, ReplicaPhase, ReplicaView};
 use codeco_protocol::ids::ClusterName;
@@ -9,6 +11,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::object::{self, Kind, name_of};
 use crate::render::explain::{came_to_nothing, render, why_not};
+use crate::render::present;
 use crate::session::{Output, Session};
 
 /// Arguments of `explain`.
@@ -17,19 +20,19 @@ pub(crate) struct ExplainArgs {
     /// app/NAME or app NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
     object: Vec<String>,
-    /// Only of this service.
+    /// Only of this service, with all scores.
     #[arg(long)]
     service: Option<String>,
-    /// Only of this copy.
+    /// Only of this copy, with all scores.
     #[arg(long)]
     index: Option<u32>,
-    /// Why it is not on this node or in this cluster.
+    /// Say why it is not on this node or in this cluster.
     #[arg(long, value_name = "node/NAME|cluster/NAME")]
     why_not: Option<String>,
     /// Also decisions that later ones have replaced.
     #[arg(long)]
     all: bool,
-    /// How to print.
+    /// The form of the output; `wide` has all scores of all replicas.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
     #[command(flatten)]
@@ -45,12 +48,40 @@ impl ExplainArgs {
         session.warn(&list.warnings)?;
         list.items.retain(|d| self.service.as_deref().is_none_or(|service| service == d.service.as_str()));
         list.items.retain(|d| self.index.is_none_or(|index| index == d.index));
-        let mut later = Vec::new();
+        let (mut later, mut present) = (Vec::new(), String::new());
         if !self.all {
-            // Who cannot say what runs can still say what was decided last.
-            let replicas =
-                client.list::<ReplicaView>("replicas", &filter).map_or(Vec::new(), |list| list.items);
+            // A member that cannot say what runs can still say what was decided last.
+            let replicas = client
+                .list::<ReplicaView>("replicas", &filter)
+                .ok()
+                .filter(|list| list.warnings.is_empty() || !list.items.is_empty());
+            let mut replicas = replicas.map(|list| list.items);
+            if let Some(replicas) = &mut replicas {
+                replicas
+                    .retain(|r| self.service.as_deref().is_none_or(|service| service == r.service.as_str()));
+                replicas.retain(|r| self.index.is_none_or(|index| index == r.index));
+                replicas.retain(|r| r.app.as_str() == name);
+                // Decisions outlive their replicas, and an application of the same name.
+                let known: BTreeSet<_> = replicas.iter().map(|r| (&r.service, r.index)).collect();
+                list.items.retain(|d| known.contains(&(&d.service, d.index)));
+            }
+            let replicas = replicas.unwrap_or_default();
             (list.items, later) = in_force(list.items, &replicas);
+            present = present::render(&name, &replicas, &list.items, session.paint);
+        }
+        let is_plain = self.why_not.is_none() && self.output.yaml().is_none();
+        if is_plain && !present.is_empty() {
+            session.stdout.write_all(present.as_bytes())?;
+            if self.service.is_none() && self.index.is_none() && self.output != Output::Wide {
+                return Ok(writeln!(
+                    session.stdout,
+                    "\n--service NAME, --index N or -o wide add the scores; --why-not PLACE asks about one place"
+                )?);
+            }
+            if list.items.is_empty() {
+                return Ok(());
+            }
+            writeln!(session.stdout)?;
         }
         if list.items.is_empty() {
             return Err(Failure::not_found(format!("app/{name}")).next(

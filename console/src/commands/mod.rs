@@ -10,15 +10,19 @@ mod describe;
 mod doctor;
 mod drain;
 mod electorate;
+mod exec;
 mod explain;
 mod fault;
 mod get;
+mod history;
 mod logs;
 mod manifests;
 mod node;
 mod plan;
 mod rebalance;
+mod replica;
 mod report;
+mod restart;
 mod scale;
 mod simulate;
 mod take_over;
@@ -33,11 +37,12 @@ use codeco_hub::api::UpkeepWish;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::NAMESPACE_DEFAULT;
 use codeco_protocol::identity::TrustClock;
+use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::units::WallTime;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::object::{Kind, checked};
+use crate::object::{Kind, checked, name_of};
 use crate::render::Row;
 use crate::session::Session;
 
@@ -46,17 +51,25 @@ use crate::session::Session;
 pub(crate) enum Command {
     /// Apply the applications of files: create them or change them.
     Apply(apply::ApplyArgs),
-    /// What applying files would do: which replica would go where, and why. Nothing is changed.
+    /// Show what applying files would change, and where each replica would go. Nothing is changed.
     Plan(plan::PlanArgs),
     /// Change the number of replicas of a service.
     Scale(scale::ScaleArgs),
+    /// Replace the copies of an application one after the other, or run a job again.
+    Restart(restart::RestartArgs),
+    /// List the last versions of an application, and the fields that each has changed.
+    History(history::HistoryArgs),
+    /// Apply an earlier version of an application again.
+    Rollback(history::RollbackArgs),
+    /// Run a command in a replica, and print its output.
+    Exec(exec::ExecArgs),
     /// Keep new work away from a node.
     Cordon(drain::PlaceArgs),
     /// Let work come again to a node or a cluster.
     Uncordon(drain::PlaceArgs),
     /// Move all work off a node or a cluster, and wait until that is done.
     Drain(drain::DrainArgs),
-    /// Ask for the end of applications.
+    /// Delete applications.
     Delete(delete::DeleteArgs),
     /// Make the hub the home of an application whose home will not return.
     ///
@@ -64,16 +77,16 @@ pub(crate) enum Command {
     TakeOver(take_over::TakeOverArgs),
     /// List apps, replicas, nodes, clusters, events, decisions, actors, links, certs or models.
     Get(get::GetArgs),
-    /// Everything about one app, replica, node or cluster.
+    /// Show everything about one app, replica, node or cluster.
     Describe(describe::DescribeArgs),
-    /// Why an application is where it is, or why it is not somewhere.
+    /// Show the state of each replica, and why it is where it is.
     Explain(explain::ExplainArgs),
     /// Remove nodes that are gone.
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Look for what keeps a fleet from working: UDP, MTU, clocks, disks, ports, certificates.
     Doctor(doctor::DoctorArgs),
-    /// What a replica has written.
+    /// Print the log of a replica.
     Logs(logs::LogsArgs),
     /// Make tokens with which nodes and hubs join, and people and programs use the API.
     #[command(subcommand)]
@@ -86,15 +99,15 @@ pub(crate) enum Command {
     /// Revoke certificates.
     #[command(subcommand)]
     Cert(certs::CertCommand),
-    /// The authority above all certificates.
+    /// Show or rotate the certificate authority.
     #[command(subcommand)]
     Ca(certs::CaCommand),
-    /// Versions of this command and of the hub.
+    /// Print the versions of this command and of the hub.
     Version(version::VersionArgs),
     /// List and choose hubs to talk to.
     #[command(subcommand)]
     Context(context::ContextCommand),
-    /// Say what has become of a cluster.
+    /// Declare a cluster lost, or remove it.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Release brakes: say that what is missing is gone.
@@ -102,7 +115,7 @@ pub(crate) enum Command {
     Brake(brake::BrakeCommand),
     /// Find better places for what runs in clusters, all replicas together, and move them there if told to.
     Rebalance(rebalance::RebalanceArgs),
-    /// What would have been.
+    /// Compare with another scheduler.
     #[command(subcommand)]
     Report(report::ReportCommand),
     /// Play whole fleets and what goes wrong in them, in virtual time, and check every promise at every step.
@@ -119,6 +132,10 @@ impl Command {
             Self::Apply(args) => args.run(session),
             Self::Plan(args) => args.run(session),
             Self::Scale(args) => args.run(session),
+            Self::Restart(args) => args.run(session),
+            Self::History(args) => args.run(session),
+            Self::Rollback(args) => args.run(session),
+            Self::Exec(args) => args.run(session),
             Self::Cordon(args) => args.run(session, UpkeepWish::Cordoned),
             Self::Uncordon(args) => args.run(session, UpkeepWish::Open),
             Self::Drain(args) => args.run(session),
@@ -160,6 +177,22 @@ impl NamespaceArg {
     fn filter(&self, app: Option<&str>) -> Result<Filter, Failure> {
         let app = app.map(checked).transpose()?;
         Ok(Filter { namespace: Some(checked(&self.namespace)?), app, ..Filter::default() })
+    }
+}
+
+/// One application.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AppArg {
+    /// app/NAME or app NAME.
+    #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
+    object: Vec<String>,
+    #[command(flatten)]
+    namespace: NamespaceArg,
+}
+
+impl AppArg {
+    fn names(&self) -> Result<(Namespace, AppName), Failure> {
+        Ok((checked(&self.namespace.namespace)?, checked(&name_of(&self.object, Kind::App)?)?))
     }
 }
 

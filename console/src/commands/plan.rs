@@ -7,7 +7,7 @@ use codeco_protocol::api::{PlanView, PlannedAction, PlannedReplica, codes};
 
 use super::manifests::{read_all, text_of};
 use crate::failure::{ExitClass, Failure};
-use crate::render::clean;
+use crate::render::{clean, differences};
 use crate::session::{Output, Session};
 
 /// Arguments of `plan`.
@@ -51,6 +51,7 @@ fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), F
     let (app, generation) = (&plan.app, plan.generation);
     let what = if plan.changes { "would be made" } else { "is there already" };
     writeln!(session.stdout, "app/{app}: generation {generation} {what}")?;
+    session.stdout.write_all(differences::lines(&plan.differences).as_bytes())?;
     let mut counts = [0_u32; 5];
     for replica in &plan.replicas {
         let (at, sign, word) = sign(replica.action);

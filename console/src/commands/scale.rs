@@ -40,6 +40,10 @@ impl ScaleArgs {
         for app in &mut apps {
             let service = self.service_of(app)?;
             let placement = app.spec.placement.get_or_insert_with(Placement::default);
+            if let Some(each) = placement.rules_for(&service).each {
+                let message = format!("service {service} of {object} has one replica for each {each}");
+                return Err(Failure::usage(message).next("change its selectors, or the labels of the places"));
+            }
             placement.services.entry(service).or_default().replicas = Some(self.replicas);
         }
         apply_all(session, &apps, &self.wait)

@@ -47,8 +47,8 @@ pub(crate) struct DevCommand {
     /// Number of edge clusters [default: 2, or 3 with --kubernetes].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     clusters: Option<u32>,
-    /// Number of nodes in each.
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
+    /// Number of nodes in each; it takes three to elect another lead.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     nodes: u32,
     /// What starts replicas.
     #[arg(long, value_enum, default_value = "process")]

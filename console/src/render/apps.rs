@@ -30,6 +30,8 @@ impl Row for AppView {
             AppPhase::Pending | AppPhase::Placing | AppPhase::Deleting => Tone::Busy,
             AppPhase::Degraded => Tone::Bad,
         };
+        let is_done =
+            self.phase == AppPhase::Running && self.replicas_finished >= self.replicas_wanted.max(1);
         let generation = if self.generation == self.observed_generation {
             self.generation.to_string()
         } else {
@@ -38,8 +40,8 @@ impl Row for AppView {
         vec![
             Cell::new(&self.namespace),
             Cell::new(&self.name),
-            Cell::toned(format!("{:?}", self.phase), tone),
-            Cell::new(format!("{}/{}", self.replicas_ready, self.replicas_wanted)),
+            Cell::toned(if is_done { "Finished".to_owned() } else { format!("{:?}", self.phase) }, tone),
+            Cell::new(format!("{}/{}", self.replicas_ready + self.replicas_finished, self.replicas_wanted)),
             Cell::new(clusters.join(",")),
             Cell::new(self.profile),
             Cell::new(since(self.created_at, now)),

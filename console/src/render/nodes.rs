@@ -8,7 +8,7 @@ use super::{Cell, Column, Row, Tone};
 
 /// The status, an operator's order, and what is wrong with the identity, as kubectl says `Ready,SchedulingDisabled`.
 fn status(node: &NodeView) -> String {
-    let flags = ["Cordoned", "Draining", "CertificateExpired", "CertificateRevoked", "ClockUnknown"];
+    let flags = ["Cordoned", "Draining", "Full", "CertificateExpired", "CertificateRevoked", "ClockUnknown"];
     let raised =
         |flag: &&str| node.conditions.iter().any(|c| c.kind == **flag && c.status == ConditionStatus::True);
     let mut words = vec![format!("{:?}", node.status)];

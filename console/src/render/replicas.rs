@@ -62,7 +62,7 @@ impl Row for ReplicaView {
     }
 }
 
-fn phase_tone(phase: ReplicaPhase) -> Tone {
+pub(super) fn phase_tone(phase: ReplicaPhase) -> Tone {
     match phase {
         ReplicaPhase::Running => Tone::Good,
         ReplicaPhase::Pending | ReplicaPhase::Reserving | ReplicaPhase::Starting | ReplicaPhase::Stopping => {

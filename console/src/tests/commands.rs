@@ -147,12 +147,17 @@ fn describe_shows_what_belongs_to_an_object() {
 #[test]
 fn explain_shows_the_newest_decisions_cluster_first_and_all_when_asked() {
     let fixture = Fixture::new();
-    let text = ok(&fixture, &["explain", "app/media"]).stdout;
+    let short = ok(&fixture, &["explain", "app/media"]).stdout;
+    assert!(
+        short.starts_with("app/media: ") && short.contains("edge-1-b") && !short.contains("CONTRIBUTION"),
+        "{short}"
+    );
+    let text = ok(&fixture, &["explain", "app/media", "-o", "wide"]).stdout;
     let (cluster, node) = (text.find("which cluster").unwrap(), text.find("which node").unwrap());
     assert!(cluster < node && !text.contains("an older one"), "{text}");
     assert_eq!(text.matches("parts add up:   yes").count(), 2, "{text}");
     assert!(ok(&fixture, &["explain", "app", "media", "--all"]).stdout.contains("an older one"));
-    let ran = fixture.run(&["explain", "app/media", "--service", "cache"]);
+    let ran = fixture.run(&["explain", "app/media", "--service", "none"]);
     assert_eq!(ran.class, ExitClass::NotFound, "{}", ran.stdout);
 }
 

@@ -4,17 +4,17 @@ use std::sync::{Mutex, mpsc};
 
 use async_trait::async_trait;
 use codeco_hub::api::{BrakeView, FaultWish, MoveView, RebalanceView, TermView};
-use codeco_hub::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken};
+use codeco_hub::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use codeco_placement::ledger::Upkeep;
-use codeco_protocol::api::ShadowView;
 use codeco_protocol::api::{
     ActorView, AppView, Bid, BidAnswer, CaView, Candidate, CertState, CertView, ClusterView, CodecoApp,
     DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, FilterCount, InputAge, LinkView, List,
     ModelView, NodeView, PlanView, PlannedAction, PlannedReplica, ReplicaView, RevokedView, ScorePart,
     Verdict,
 };
+use codeco_protocol::api::{ExecStep, ExecView, LogMark, RevisionView, ShadowView};
 use codeco_protocol::identity::Invitation;
-use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role};
+use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::units::WallTime;
 use serde_json::json;
 use tokio::sync::Notify;
@@ -336,6 +336,38 @@ impl Fleet for FakeFleet {
         })
     }
 
+    async fn history(&self, _: Namespace, _: AppName) -> Result<List<RevisionView>, ApiError> {
+        Ok(List::new("Revision", Vec::new()))
+    }
+
+    async fn restart(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        _: Option<ServiceName>,
+    ) -> Result<Applied, ApiError> {
+        Ok(Applied {
+            namespace,
+            name,
+            action: "restarted".to_owned(),
+            generation: 2,
+            durable_on: 1,
+            warnings: Vec::new(),
+        })
+    }
+
+    async fn follow_logs(&self, query: LogQuery, _: Option<LogMark>) -> Result<Vec<u8>, ApiError> {
+        self.logs(query).await
+    }
+
+    async fn exec(&self, _: ReplicaName, _: ExecStep) -> Result<ExecView, ApiError> {
+        Ok(ExecView { exit_code: Some(0), ..ExecView::default() })
+    }
+
+    async fn forget_cluster(&self, _: ClusterName) -> Result<Vec<String>, ApiError> {
+        Ok(Vec::new())
+    }
+
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError> {
         let applied = |app: CodecoApp| {
             self.note(format!("apply {}/{}", app.metadata.namespace, app.metadata.name));
@@ -353,6 +385,7 @@ impl Fleet for FakeFleet {
 
     async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError> {
         let planned = |app: CodecoApp| PlanView {
+            differences: Vec::new(),
             namespace: app.metadata.namespace.parse().unwrap(),
             app: app.metadata.name.parse().unwrap(),
             generation: 2,

@@ -71,10 +71,14 @@ impl AppStatus {
     /// Of an application that the fleet has taken. `now`: RFC 3339.
     pub(super) fn of(generation: i64, app: &AppView, replicas: &[ReplicaView], now: &str) -> Self {
         let is_ready = app.phase == AppPhase::Running;
-        let ready = format!("{}/{}", app.replicas_ready, app.replicas_wanted);
+        let ready = format!("{}/{}", app.replicas_ready + app.replicas_finished, app.replicas_wanted);
         let clusters: Vec<&str> =
             app.clusters.iter().map(codeco_protocol::ids::ClusterName::as_str).collect();
-        let waiting = replicas.iter().find(|replica| !replica.ready && !replica.message.is_empty());
+        let waiting = replicas.iter().find(|replica| {
+            !replica.ready
+                && replica.phase != codeco_protocol::api::ReplicaPhase::Finished
+                && !replica.message.is_empty()
+        });
         let message = match waiting {
             Some(replica) => format!(
                 "{ready} replicas are ready; {}-{}: {}",

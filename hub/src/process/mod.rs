@@ -15,11 +15,10 @@ use std::time::Duration;
 use codeco_actors::acm::access::{spread_api, tokens_child};
 use codeco_actors::acm::answers::{CertAuthority, MemberFleet, standings};
 use codeco_actors::acm::api::{ApiTokens, ApiTokensError, Refusals};
-use codeco_actors::acm::clusters::{cluster_facts, keepers, others};
+use codeco_actors::acm::clusters::tell_home;
 use codeco_actors::acm::home::{HomeRef, home_child};
 use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
 use codeco_actors::acm::serve::{refusals_metric, serve_api};
-use codeco_actors::clock::boot_now;
 use codeco_actors::evidence::Note;
 use codeco_actors::fabric::{LinksConfig, LinksMessage, Watcher, links_child};
 use codeco_actors::netma::netma_child;
@@ -31,7 +30,6 @@ use codeco_actors::process::{
 use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_actors::swm::actor::CoreMessage;
 use codeco_actors::swm::post::Cores;
-use codeco_placement::home::HomeInput;
 use codeco_protocol::api::EventType;
 use codeco_protocol::identity::{
     CaError, ClockNote, CredentialsError, CredentialsSlot, IssueError, JoinHandler, KeyError, Registrar,
@@ -253,11 +251,7 @@ fn plant(
         let pace = Pace { least: Duration::from_millis(50), most: Duration::from_secs(1) };
         let follows = vec![member.commons.follow_known(), member.commons.sessions.follow()];
         following_child("clusters", policy, pace, follows, move || {
-            let facts = cluster_facts(&member.commons, boot_now());
-            // A home that is being restarted hears of the clusters next time.
-            let _ = home.try_send(CoreMessage::Input(HomeInput::Clusters(facts)));
-            let _ = home.try_send(CoreMessage::Input(HomeInput::Keepers(keepers(&member.commons))));
-            let _ = home.try_send(CoreMessage::Input(HomeInput::Others(others(&member.commons))));
+            tell_home(&member.commons, &home);
             async { Ok(()) }.boxed()
         })
     };

@@ -7,14 +7,11 @@ use std::time::Duration;
 use codeco_actors::acm::access::{heard_tokens_child, spread_api};
 use codeco_actors::acm::answers::MemberFleet;
 use codeco_actors::acm::api::{ApiTokens, Refusals};
-use codeco_actors::acm::clusters::{cluster_facts, keepers, others};
+use codeco_actors::acm::clusters::tell_home;
 use codeco_actors::acm::home::{HomeRef, home_child};
 use codeco_actors::acm::serve::serve_api;
-use codeco_actors::clock::boot_now;
 use codeco_actors::process::{Faults, Member, Pace, following_child};
 use codeco_actors::supervision::{ChildSpec, Policy};
-use codeco_actors::swm::actor::CoreMessage;
-use codeco_placement::home::HomeInput;
 use futures::FutureExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -49,11 +46,7 @@ pub(super) fn children(
         let pace = Pace { least: Duration::from_millis(100), most: Duration::from_secs(1) };
         let follows = vec![member.commons.follow_known(), member.commons.sessions.follow()];
         following_child("clusters", policy, pace, follows, move || {
-            let facts = cluster_facts(&member.commons, boot_now());
-            // A home that is being restarted hears of the clusters next time.
-            let _ = home.try_send(CoreMessage::Input(HomeInput::Clusters(facts)));
-            let _ = home.try_send(CoreMessage::Input(HomeInput::Keepers(keepers(&member.commons))));
-            let _ = home.try_send(CoreMessage::Input(HomeInput::Others(others(&member.commons))));
+            tell_home(&member.commons, &home);
             async { Ok(()) }.boxed()
         })
     };

@@ -12,12 +12,13 @@ use codeco_actors::swm::actor::{CoreMessage, ask};
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{LedgerInput, Upkeep};
-use codeco_protocol::api::EventType;
+use codeco_protocol::api::{EventType, ExecStep, LogMark};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, ReplicaId};
 use codeco_protocol::token::Term;
 
 use super::rebalancing::Rebalancer;
 use super::workloads::Workloads;
+use crate::runtime::RunningReplica;
 
 pub(super) struct AgentInspector {
     pub(super) member: Arc<Member>,
@@ -27,6 +28,7 @@ pub(super) struct AgentInspector {
     pub(super) elector: ChildRef<CoreMessage<Elector>>,
     pub(super) links: ChildRef<LinksMessage>,
     pub(super) rebalancer: Arc<Rebalancer>,
+    pub(super) sessions: super::exec::Sessions,
     /// Told once this node is to stop for good.
     pub(super) leaves: Arc<tokio::sync::Notify>,
 }
@@ -55,6 +57,18 @@ impl Inspector for AgentInspector {
             InspectRequest::Actors => json(&self.member.actor_views(), Keep::First),
             InspectRequest::Logs { replica, container, tail_bytes } => {
                 self.logs(&replica, container, tail_bytes).await
+            }
+            InspectRequest::FollowLogs { replica, container, tail_bytes, after } => {
+                let log = self.logs(&replica, container, u32::MAX).await?;
+                let tail = &log[log.len().saturating_sub(tail_bytes as usize)..];
+                let new = after.map_or(tail, |mark| mark.after(&log));
+                Ok([format!("{}\n", LogMark::end_of(&log)).as_bytes(), new].concat())
+            }
+            InspectRequest::Exec(replica, step) if from.is_hub() || *from == self.member.commons.own => {
+                self.exec(&replica, step).await
+            }
+            InspectRequest::Exec(..) => {
+                Err("commands are taken only from hubs, and from this node's own API".into())
             }
             InspectRequest::Panic { actor, times } if from.is_hub() => {
                 self.faults.panic(&actor, times).map(|()| Vec::new())
@@ -197,11 +211,36 @@ impl AgentInspector {
     }
 
     async fn first_container(&self, replica: &ReplicaId) -> Result<String, String> {
+        let containers = self.running(replica).await?.workload.spec.containers;
+        Ok(containers.into_iter().next().map(|container| container.name).unwrap_or_default())
+    }
+
+    async fn running(&self, replica: &ReplicaId) -> Result<RunningReplica, String> {
         let list = self.workloads.runtime.list().await.map_err(|e| e.to_string())?;
         list.into_iter()
             .find(|running| running.workload.replica == *replica)
-            .and_then(|running| running.workload.spec.containers.first().map(|c| c.name.clone()))
             .ok_or_else(|| format!("{replica} does not run on this node"))
+    }
+
+    async fn exec(&self, replica: &ReplicaId, step: ExecStep) -> Result<Vec<u8>, String> {
+        let view = match step {
+            ExecStep::Session(session) => self.sessions.fetch(session).await?,
+            ExecStep::Command(command) => {
+                let mut words = self.workloads.runtime.entry_to(&self.running(replica).await?)?;
+                words.extend(command.into_iter().map(Into::into));
+                let object = self.member.replica_name(replica);
+                let message = "an operator runs a command in it".to_owned();
+                self.member.events.tell(Note {
+                    kind: EventType::Normal,
+                    reason: "Exec",
+                    object_kind: "Replica",
+                    object,
+                    message,
+                });
+                self.sessions.start(&words)?
+            }
+        };
+        serde_json::to_vec(&view).map_err(|e| e.to_string())
     }
 }
 

@@ -182,6 +182,8 @@ fn pdlc(
                 let advice = advise(judge, model.as_ref(), &member, good_for.max(ADVICE_MIN.0));
                 // An elector that is being restarted decides without advice until the next look.
                 let _ = elector.try_send(CoreMessage::Input(ElectorInput::Advice(advice)));
+                let _ = elector
+                    .try_send(CoreMessage::Input(ElectorInput::Clock(codeco_actors::clock::wall_now())));
             } else {
                 // Another one speaks for this cluster.
                 member.commons.publish(|state| {

@@ -3,6 +3,7 @@
 mod acm;
 mod credentials;
 mod energy;
+mod exec;
 mod inspector;
 mod load;
 mod options;
@@ -208,6 +209,7 @@ async fn run_until(
     let tree = plant(&config, &cluster, &member, &workloads, &renewals, &tokens, &energy);
     let (home, faults, leaves) = (tree.home, tree.faults, tree.leaves);
     tokio::spawn(Arc::clone(&workloads).pump(reports));
+    tokio::spawn(Arc::clone(&workloads).keep_hosts());
     tokio::spawn(note_supervision(tree.supervision, Arc::clone(&member)));
     let root =
         Supervisor::start(tree.root, &member.actors).await.map_err(|e| AgentError::Tree(e.to_string()))?;
@@ -407,6 +409,7 @@ fn plant(
     let (energy, _) = energy::energy(config, energy, member, workloads, &ledger_ref, policy);
     let leaves = Arc::new(tokio::sync::Notify::new());
     let inspector = inspector::AgentInspector {
+        sessions: exec::Sessions::default(),
         member: Arc::clone(member),
         workloads: Arc::clone(workloads),
         cluster: cluster.clone(),
@@ -445,6 +448,7 @@ fn mdm(
     let looker = Arc::new(Looker {
         state: config.state.clone(),
         runtime: format!("{:?}", config.runtime).to_lowercase(),
+        limits: workloads.runtime.sets_limits(),
         data_sources: config.data_sources.clone(),
         ..Looker::default()
     });

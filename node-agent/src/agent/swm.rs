@@ -88,6 +88,7 @@ pub(super) fn restore_elector(
     lead_config.uplink = config.uplink;
     lead_config.moves_per_second = config.moves_per_second;
     lead_config.plan_within = PLAN_WITHIN;
+    lead_config.booted.0 = codeco_actors::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
     let seed = u64::try_from(own.0 >> 64).unwrap_or(0) ^ boot_now().0;
     Arc::new(move || {
         let (path, former, lead_config) = (path.clone(), former.clone(), lead_config.clone());
@@ -144,7 +145,7 @@ async fn open<R: codeco_protocol::wire::WireMessage + Send + 'static>(
 /// Labels people gave, and those every node has.
 fn node_labels(config: &AgentConfig) -> Vec<(String, String)> {
     let mut labels = vec![
-        ("kubernetes.io/hostname".to_owned(), config.name.to_string()),
+        (codeco_protocol::demands::HOSTNAME_LABEL.to_owned(), config.name.to_string()),
         ("kubernetes.io/os".to_owned(), std::env::consts::OS.to_owned()),
         (ARCH_LABEL.to_owned(), architecture(std::env::consts::ARCH).to_owned()),
     ];

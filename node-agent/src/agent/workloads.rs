@@ -1,10 +1,13 @@
 //! The actor that has the runtime carry out what the ledger decides, and tells the ledger what became of it.
 
+mod events;
+mod hosts;
 mod listing;
+mod trial;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use codeco_actors::clock::wall_now;
@@ -21,12 +24,11 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::Workload;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, watch};
+use trial::Trial;
 use wanted::{Gate, Wanted};
 
-use crate::runtime::{
-    Names, ReplicaPhase, Room, Runtime, RuntimeEvent, RuntimeEventKind, StartError, StopError,
-};
+use crate::runtime::{Names, ReplicaPhase, Room, Runtime, StartError, StopError};
 use crate::scheduler::Office;
 
 /// Time before a start that was refused for a passing reason, or a stop that was not proven, is tried again.
@@ -59,6 +61,9 @@ pub(super) struct Run {
     pub(super) restarts: u32,
     pub(super) message: Option<String>,
     pub(super) since: WallTime,
+    trial: Trial,
+    /// It has channels to other services of its application.
+    has_peers: bool,
 }
 
 /// What the parts around the runtime share.
@@ -75,6 +80,11 @@ pub(super) struct Workloads {
     pub(super) office: OnceLock<Office>,
     runs: Mutex<BTreeMap<ReplicaId, Run>>,
     wanted: Wanted,
+    /// Told when a trial begins other than by an event of the runtime.
+    on_trial: Notify,
+    /// Told when a run has peers.
+    has_peers: Notify,
+    hosts: tokio::sync::Mutex<hosts::Written>,
     starts: tokio::sync::Semaphore,
     /// Stops under way. The ledger repeats its orders, and each is carried out once.
     stops: Mutex<BTreeSet<(ReplicaId, Token)>>,
@@ -92,19 +102,34 @@ impl Workloads {
             office: OnceLock::new(),
             runs: Mutex::default(),
             wanted: Wanted::default(),
+            on_trial: Notify::new(),
+            has_peers: Notify::new(),
+            hosts: tokio::sync::Mutex::default(),
             starts: tokio::sync::Semaphore::new(STARTS_MAX),
             stops: Mutex::default(),
         })
     }
 
+    fn runs(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Run>> {
+        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn run_of(&self, replica: &ReplicaId, token: Token) -> Option<Run> {
-        let runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
+        let runs = self.runs();
         runs.get(replica).filter(|run| run.token == token).cloned()
     }
 
     fn note(&self, replica: &ReplicaId, token: Token, change: impl FnOnce(&mut Run)) {
-        let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
-        let fresh = Run { token, pid: None, restarts: 0, message: None, since: wall_now() };
+        let mut runs = self.runs();
+        let fresh = Run {
+            token,
+            pid: None,
+            restarts: 0,
+            message: None,
+            since: wall_now(),
+            trial: Trial::default(),
+            has_peers: false,
+        };
         let run = runs.entry(replica.clone()).or_insert_with(|| fresh.clone());
         if run.token != token {
             *run = fresh;
@@ -112,8 +137,21 @@ impl Workloads {
         change(run);
     }
 
+    /// Notes what a run's specification asks of this node beside its runtime.
+    async fn prepare(&self, workload: &Workload) {
+        let (span, has_peers) =
+            (workload.spec.min_ready(self.runtime.moment()), workload.spec.peers().next().is_some());
+        self.note(&workload.replica, workload.token, |run| {
+            (run.trial.span, run.has_peers) = (span, has_peers);
+        });
+        if has_peers {
+            self.write_hosts().await;
+            self.has_peers.notify_one();
+        }
+    }
+
     fn forget(&self, replica: &ReplicaId, token: Token) {
-        let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut runs = self.runs();
         if runs.get(replica).is_some_and(|run| run.token == token) {
             runs.remove(replica);
         }
@@ -142,6 +180,7 @@ impl Workloads {
         {
             tracing::warn!(%replica, %error, "an ended run could not be cleared away");
         }
+        self.prepare(&workload).await;
         match self.runtime.start(workload.clone()).await {
             Ok(()) => {
                 self.note(&replica, token, |run| run.since = wall_now());
@@ -259,84 +298,6 @@ impl Workloads {
                 }
             }
         });
-    }
-
-    /// Passes on what the runtime reports, for as long as it does.
-    pub(super) async fn pump(self: Arc<Self>, mut reports: mpsc::Receiver<RuntimeEvent>) {
-        while let Some(RuntimeEvent { replica, token, kind }) = reports.recv().await {
-            let fact = match kind {
-                RuntimeEventKind::Started { pid, .. } => {
-                    self.note(&replica, token, |run| run.pid = run.pid.or(pid));
-                    RuntimeFact::Starting
-                }
-                RuntimeEventKind::Ready => {
-                    self.note(&replica, token, |run| run.message = None);
-                    RuntimeFact::Ready
-                }
-                RuntimeEventKind::Exited { container, exit } => {
-                    self.note(&replica, token, |run| {
-                        run.pid = None;
-                        run.message = Some(format!("container {container} ended with {exit}"));
-                    });
-                    continue;
-                }
-                RuntimeEventKind::Restarting { container, delay } => {
-                    self.note(&replica, token, |run| run.restarts += 1);
-                    self.tell_of(
-                        &replica,
-                        EventType::Warning,
-                        "BackOff",
-                        format!("container {container} is started again in {delay}"),
-                    );
-                    RuntimeFact::Starting
-                }
-                RuntimeEventKind::Unready { message } => {
-                    self.tell_of(&replica, EventType::Warning, "Unhealthy", message.clone());
-                    self.note(&replica, token, |run| run.message = Some(message));
-                    RuntimeFact::Starting
-                }
-                RuntimeEventKind::Finished => RuntimeFact::Finished,
-                RuntimeEventKind::Failed { message } => {
-                    self.tell_of(&replica, EventType::Warning, "Failed", message.clone());
-                    self.note(&replica, token, |run| run.message = Some(message));
-                    RuntimeFact::Failed
-                }
-                RuntimeEventKind::LeaseExpired => {
-                    self.tell_of(
-                        &replica,
-                        EventType::Warning,
-                        "LeaseExpired",
-                        "stopped: this node's lease has ended and no lead has answered".into(),
-                    );
-                    RuntimeFact::Fenced
-                }
-                // Proven not to run: the ledger has it started again if it is wanted.
-                RuntimeEventKind::Lost { message } => {
-                    self.tell_of(&replica, EventType::Warning, "Lost", message);
-                    self.note(&replica, token, |run| run.pid = None);
-                    RuntimeFact::Stopped
-                }
-                RuntimeEventKind::Leaving { message } => {
-                    self.tell_of(&replica, EventType::Normal, "Leaving", message.clone());
-                    self.note(&replica, token, |run| run.message = Some(message));
-                    RuntimeFact::Leaving
-                }
-                RuntimeEventKind::Rejected { message } => {
-                    self.tell_of(&replica, EventType::Warning, "Rejected", message.clone());
-                    self.forget(&replica, token);
-                    self.wanted.remove(&replica, token);
-                    let left = self.left(&replica, token).await;
-                    left.map_or(RuntimeFact::Rejected(message), RuntimeFact::Left)
-                }
-                // A stop asked for is told by whoever waits for it, with what was left.
-                RuntimeEventKind::Stopped if self.is_stopping(&replica, token) => continue,
-                // An agent before this one has asked: it starts again if it is wanted, as after the end of a lease.
-                RuntimeEventKind::Stopped => {
-                    self.left_behind(&replica, token).await.map_or(RuntimeFact::Fenced, RuntimeFact::Left)
-                }
-            };
-            self.tell_ledger(&replica, token, fact).await;
-        }
     }
 }
 

@@ -101,7 +101,7 @@ fn serve() -> io::Result<()> {
         return Ok(());
     }
     let started = match prepared {
-        Ok(prepared) => start(&prepared)?.map(|main| (main, prepared)),
+        Ok(prepared) => prepared.groups.inside(|| start(&prepared))?.map(|main| (main, prepared)),
         Err(why) => Err(shim::logged(why)),
     };
     let (main, prepared) = match started {

@@ -15,7 +15,7 @@ use std::process::{Command, ExitCode, Stdio};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
-use super::{init, left};
+use super::{enter, init, left};
 
 /// Longest report of the shim.
 const REPORT_LEN_MAX: usize = 1_024;
@@ -28,6 +28,9 @@ pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mut args = args.into_iter().peekable();
     if args.peek().is_some_and(|first| first == init::ARGUMENT) {
         return init::run();
+    }
+    if args.next_if(|first| first == enter::ARGUMENT).is_some() {
+        return enter::run(args);
     }
     // Guards of earlier versions start the shim without an init, and leave this to it.
     if let Some(file) = std::env::var_os(ENV_CHECKPOINT_FILE) {

@@ -11,11 +11,14 @@ pub mod simulated;
 pub(crate) mod supervisor;
 mod types;
 
+use std::ffi::OsString;
+use std::path::PathBuf;
+
 use async_trait::async_trait;
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
-use codeco_protocol::units::BootTime;
+use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
 
 pub use error::{LogsError, StartError, StopError, Unavailable};
@@ -90,6 +93,29 @@ pub trait Runtime: Send + Sync {
         container: &str,
         tail_bytes: usize,
     ) -> Result<Vec<u8>, LogsError>;
+
+    /// The time that a copy without probes must have run to count as ready.
+    fn moment(&self) -> Micros {
+        Micros::ZERO
+    }
+
+    /// It sets limits of processor and memory itself.
+    fn sets_limits(&self) -> bool {
+        false
+    }
+
+    /// The folder of the files by which its replicas find each other's addresses, unless something else gives them names.
+    fn hosts_folder(&self) -> Option<PathBuf> {
+        None
+    }
+
+    /// A program that runs the command which follows it inside a replica, and ends it when its own standard input closes.
+    ///
+    /// # Errors
+    /// The reason why there is none, for people.
+    fn entry_to(&self, _replica: &RunningReplica) -> Result<Vec<OsString>, String> {
+        Err("this node's runtime starts no programs".to_owned())
+    }
 
     /// Lets the `fence` replicas of this node run until `until`. Never shortens a lease.
     ///

@@ -1,13 +1,15 @@
 //! Applying and deleting applications.
 
-use codeco_protocol::ids::{AppName, AppUid, Namespace, ReplicaId};
+use codeco_protocol::ids::{AppName, AppUid, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::ChannelSpec;
 
 use super::constraints::leaders_of;
 use super::foreign::NUMBER_MAX;
-use super::{APPS_MAX, App, AppSpec, Home, HomeNote, HomeOutput, HomeRecord, Scope};
+use super::{
+    APPS_MAX, App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, Scope, ServiceSpec,
+};
 
 /// What applying did.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +68,22 @@ impl Home {
         &mut self,
         now: BootTime,
         wall: WallTime,
+        spec: AppSpec,
+        out: &mut Vec<HomeOutput>,
+    ) -> Result<Applied, ApplyError> {
+        self.apply_renewing(now, wall, spec, &[], out)
+    }
+
+    /// The same; the copies of the services in `renew` are replaced also where nothing about them has changed.
+    ///
+    /// # Errors
+    /// As [`Home::apply`].
+    pub fn apply_renewing(
+        &mut self,
+        now: BootTime,
+        wall: WallTime,
         mut spec: AppSpec,
+        renew: &[ServiceName],
         out: &mut Vec<HomeOutput>,
     ) -> Result<Applied, ApplyError> {
         let (namespace, name) = (spec.context.namespace.clone(), spec.context.name.clone());
@@ -99,8 +116,10 @@ impl Home {
         let generation =
             app.generation.max(running.filter(|number| *number < NUMBER_MAX).unwrap_or(0)).saturating_add(1);
         number_services(&app, &mut spec, generation);
-        let same = spec.services == app.spec.services && spec.context == app.spec.context;
-        if same {
+        for service in spec.services.iter_mut().filter(|service| renew.contains(&service.name)) {
+            service.spec.generation = generation;
+        }
+        if spec == app.spec {
             return Ok(Applied { uid, generation: app.generation, created: false, changed: false });
         }
         self.unbound_the_unleased(uid, &spec, out);
@@ -172,7 +191,13 @@ impl Home {
         for (uid, app) in self.apps.range(scope) {
             for ((service, index), replica) in &app.replicas {
                 let held = replica.mandate.iter().chain(&replica.lost);
-                for held in held.filter(|held| !held.recalling && !app.wants(service, *index)) {
+                let is_unwanted = |held: &&HomeMandate| {
+                    !app.wants(service, *index)
+                        || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
+                        // A finished job needs no other cluster to leave this one.
+                        || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
+                };
+                for held in held.filter(|held| !held.recalling).filter(is_unwanted) {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     unwanted.push((app.deleting, HomeRecord::Recalling { replica: id, mandate: held.id }));
                 }
@@ -222,8 +247,18 @@ impl App {
 
     /// Whether the specification asks for that copy.
     #[must_use]
-    pub fn wants(&self, service: &codeco_protocol::ids::ServiceName, index: u32) -> bool {
-        !self.deleting && self.spec.services.iter().any(|s| s.name == *service && index < s.replicas)
+    pub fn wants(&self, service: &ServiceName, index: u32) -> bool {
+        let is_pinned = || self.replica(service, index).is_some_and(|entry| entry.pin.is_some());
+        !self.deleting && self.service(service).is_some_and(|s| index < s.replicas || is_pinned())
+    }
+
+    pub(super) fn service(&self, name: &ServiceName) -> Option<&ServiceSpec> {
+        self.spec.services.iter().find(|service| service.name == *name)
+    }
+
+    /// Of a service's specification.
+    pub(super) fn generation_of(&self, service: &ServiceName) -> Option<u64> {
+        self.service(service).map(|service| service.spec.generation)
     }
 }
 
@@ -235,8 +270,8 @@ pub(super) fn number_services(app: &App, spec: &mut AppSpec, generation: u64) {
         let before = app.spec.services.iter().find(|s| s.name == service.name);
         if let Some(before) = before {
             service.spec.generation = before.spec.generation;
-            let selectors = |s: &super::ServiceSpec| (s.node_selector.clone(), s.cluster_selector.clone());
-            let moved = |s: &super::ServiceSpec| {
+            let selectors = |s: &ServiceSpec| (s.node_selector.clone(), s.cluster_selector.clone());
+            let moved = |s: &ServiceSpec| {
                 app.spec
                     .services
                     .iter()
@@ -245,7 +280,9 @@ pub(super) fn number_services(app: &App, spec: &mut AppSpec, generation: u64) {
             };
             let follows = leaders_of(&services, &spec.context.channels, service).any(moved);
             let channels = reservations(&spec.context.channels, &service.name)
-                != reservations(&app.spec.context.channels, &service.name);
+                != reservations(&app.spec.context.channels, &service.name)
+                || receivers(&spec.context.channels, &service.name)
+                    != receivers(&app.spec.context.channels, &service.name);
             if service.spec != before.spec || moved(service) || follows || channels {
                 service.spec.generation = generation;
             }
@@ -254,9 +291,15 @@ pub(super) fn number_services(app: &App, spec: &mut AppSpec, generation: u64) {
 }
 
 /// What the ASSURED channels of a service ask for: what is reserved for its copies when they are placed.
-fn reservations<'a>(
-    channels: &'a [ChannelSpec],
-    service: &'a codeco_protocol::ids::ServiceName,
-) -> Vec<&'a ChannelSpec> {
+fn reservations<'a>(channels: &'a [ChannelSpec], service: &'a ServiceName) -> Vec<&'a ChannelSpec> {
     channels.iter().filter(|c| c.assured && (c.from == *service || c.to == *service)).collect()
+}
+
+/// The ends of its channels that a copy is told of when it starts.
+fn receivers<'a>(channels: &'a [ChannelSpec], service: &ServiceName) -> Vec<(&'a ServiceName, Option<u16>)> {
+    channels
+        .iter()
+        .filter(|channel| channel.from == *service)
+        .map(|channel| (&channel.to, channel.port))
+        .collect()
 }

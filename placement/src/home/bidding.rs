@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::demands::{Apart, Priority};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{BidLine, ControlMessage, Demand, Obstacle};
@@ -88,7 +89,8 @@ impl Home {
         let known = self.clusters.len();
         let Some(app) = self.apps.get(&uid) else { return };
         let (mut wanted, mut early) = (Vec::new(), Vec::new());
-        for key in self.due(app, now) {
+        // A lead answers no larger request.
+        for key in self.due(app, now).take(REPLICAS_PER_APP_MAX as usize) {
             match self.too_early(now, app, key) {
                 Some(why) => early.push((key.clone(), why)),
                 None => wanted.push(key.clone()),
@@ -98,7 +100,7 @@ impl Home {
         let bidders = if asks_all {
             self.clusters.values().filter(|facts| facts.reachable).cloned().collect()
         } else {
-            self.sample_bidders(request)
+            self.bidders(app, &wanted, request)
         };
         let (bid_wait, bidders_none) = (self.config.bid_wait, bidders.is_empty());
         let Some(app) = self.apps.get_mut(&uid) else { return };
@@ -145,6 +147,9 @@ impl Home {
     /// The reason for which no bids are asked for a replica yet.
     fn too_early(&self, now: BootTime, app: &App, key: &(ServiceName, u32)) -> Option<String> {
         let is_reachable = |name: &ClusterName| self.clusters.get(name).is_some_and(|facts| facts.reachable);
+        if let Some(pin) = app.pin(key).filter(|pin| !is_reachable(&pin.cluster)) {
+            return Some(format!("its cluster {} cannot be reached", pin.cluster));
+        }
         match app.awaits(&key.0) {
             Some(leader) => Some(format!("waits for {leader}, which it follows, to have a node")),
             None => self.awaits_cluster(now, app, key, is_reachable),
@@ -160,12 +165,35 @@ impl Home {
                     && !app.is_in_doubt()
                     && app.wants(&key.0, key.1)
                     && (replica.mandate.is_none() || self.wants_to_migrate(app, key))
+                    && !app.has_finished(&key.0, key.1)
             })
             .map(|(key, _)| key)
     }
 
+    /// The clusters that replicas are pinned to, and a sample for the others.
+    pub(super) fn bidders(&self, app: &App, keys: &[(ServiceName, u32)], request: u64) -> Vec<ClusterFacts> {
+        let mut pinned: BTreeSet<&ClusterName> =
+            keys.iter().filter_map(|key| Some(&app.pin(key)?.cluster)).collect();
+        let mut bidders = if keys.iter().all(|key| app.pin(key).is_some()) {
+            Vec::new()
+        } else {
+            self.sample_bidders(request)
+        };
+        for facts in &bidders {
+            pinned.remove(&facts.name);
+        }
+        bidders.extend(
+            pinned
+                .into_iter()
+                .filter_map(|name| self.clusters.get(name))
+                .filter(|facts| facts.reachable)
+                .cloned(),
+        );
+        bidders
+    }
+
     /// Up to `bidders_max` reachable clusters, drawn without replacement with weights by free share.
-    pub(super) fn sample_bidders(&self, request: u64) -> Vec<ClusterFacts> {
+    fn sample_bidders(&self, request: u64) -> Vec<ClusterFacts> {
         let mut rng =
             fastrand::Rng::with_seed(self.config.seed ^ request.wrapping_mul(0x9E37_79B9_7F4A_7C15));
         let mut pool: Vec<&ClusterFacts> = self
@@ -234,7 +262,10 @@ impl Home {
         let Some(holder) = app.replicas.get(key).map(|r| r.mandate.as_ref().map(|held| held.id)) else {
             return;
         };
-        if !app.wants(&key.0, key.1) || (holder.is_some() && !self.wants_to_migrate(app, key)) {
+        if !app.wants(&key.0, key.1)
+            || app.has_finished(&key.0, key.1)
+            || (holder.is_some() && !self.wants_to_migrate(app, key))
+        {
             return;
         }
         let Some((demand, service)) = app.demand(uid, key) else { return };
@@ -300,9 +331,12 @@ impl Home {
         let declined = app.replicas.get(key).map(|r| &r.declined);
         let together = app.together(&key.0, bidding);
         let veto = self.veto(now, app, replica, bidding);
-        self.clusters
-            .values()
-            .map(|facts| {
+        let candidates = match app.pin(key) {
+            Some(pin) => self.clusters.range::<ClusterName, _>(&pin.cluster..=&pin.cluster),
+            None => self.clusters.range::<ClusterName, _>(..),
+        };
+        candidates
+            .map(|(_, facts)| {
                 let line = bidding
                     .answers
                     .get(&facts.name)
@@ -422,7 +456,8 @@ impl Home {
         facts: &ClusterFacts,
     ) -> Vec<Demand> {
         let demand = |key| {
-            let (demand, service) = app.demand(uid, key)?;
+            let (demand, service) =
+                app.pin(key).is_none_or(|pin| pin.cluster == facts.name).then(|| app.demand(uid, key))??;
             // Where there is no room others may have to make some: not where it may not go.
             let has = |(key, value): &(String, String)| facts.labels.get(key) == Some(value);
             let may_go = service.cluster_selector.iter().all(has);
@@ -508,7 +543,7 @@ impl App {
         let demand = Demand {
             replica,
             resources: service.spec.resources.clone(),
-            node_selector: service.node_selector.clone(),
+            node_selector: self.selector(service, key.1),
             rules: Default::default(),
             once: service.spec.partition == PartitionPolicy::Fence,
         };

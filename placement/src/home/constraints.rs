@@ -68,7 +68,7 @@ impl App {
     /// Whether a copy is to be replaced, and follows the copies of `leader`: it goes where they are, and does not hold
     /// them where it is.
     pub(super) fn will_follow(&self, leader: &ServiceName, key: &Key, held: &HomeMandate) -> bool {
-        let Some(service) = self.spec.services.iter().find(|s| s.name == key.0) else { return false };
+        let Some(service) = self.service(&key.0) else { return false };
         let outdated = held.accepted.as_ref().is_some_and(|(at, ..)| *at < service.spec.generation);
         outdated && self.leaders(service).any(|of| of.name == *leader)
     }
@@ -77,6 +77,7 @@ impl App {
     fn followers_of(&self, leader: &ServiceName) -> Vec<ServiceName> {
         let services = self.spec.services.iter();
         services
+            .filter(|s| self.leaders(s).next().is_some())
             .filter(|s| self.holders(&s.name).any(|(key, held)| self.will_follow(leader, key, held)))
             .map(|s| s.name.clone())
             .collect()
@@ -96,7 +97,7 @@ impl App {
     pub(super) fn awaits(&self, service: &ServiceName) -> Option<&ServiceName> {
         let service = self.spec.services.iter().find(|s| s.name == *service)?;
         let placed = |of: &&ServiceSpec| self.holders(&of.name).any(|(_, held)| held.accepted.is_some());
-        self.leaders(service).find(|of| of.replicas > 0 && !placed(of)).map(|of| &of.name)
+        self.leaders(service).find(|of| self.wanted(of).next().is_some() && !placed(of)).map(|of| &of.name)
     }
 
     /// The cluster for everything that ASSURED channels connect with `service`: where most of it is, or else the one that
@@ -189,7 +190,7 @@ impl Home {
             .spec
             .services
             .iter()
-            .map(|s| u128::from(s.spec.resources.cpu.0) * u128::from(s.replicas))
+            .map(|s| u128::from(s.spec.resources.cpu.0) * u128::from(app.count_wanted(s)))
             .sum();
         let limit = u128::from(self.fleet_power().0) * percent / 100;
         let part = (limit * u128::from(service.spec.resources.cpu.0)).checked_div(all).unwrap_or(limit);
@@ -205,10 +206,13 @@ impl Home {
         facts: &ClusterFacts,
         planning: bool,
     ) -> Option<Obstacle> {
-        let there = app.holders(&key.0).filter(|(k, held)| *k != key && held.cluster == facts.name).count();
-        let there = u32::try_from(there).unwrap_or(u32::MAX);
-        if let Some(most) = service.spread.per_cluster.filter(|most| there >= *most) {
-            return Some(Obstacle::Spread { place: "cluster".into(), there, most });
+        if let Some(most) = service.spread.per_cluster {
+            let there =
+                app.holders(&key.0).filter(|(k, held)| *k != key && held.cluster == facts.name).count();
+            let there = u32::try_from(there).unwrap_or(u32::MAX);
+            if there >= most {
+                return Some(Obstacle::Spread { place: "cluster".into(), there, most });
+            }
         }
         self.uplink_obstacle(app, key, facts, planning).map(|(obstacle, _)| obstacle)
     }

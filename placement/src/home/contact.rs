@@ -29,7 +29,7 @@ impl Home {
         let contact =
             self.contacts.entry(cluster.clone()).or_insert_with(|| HomeContact::assumed(now, ALLOWANCE));
         contact.answered(now, allowance);
-        let mut lost = Vec::new();
+        let mut lost: Vec<_> = self.written_off.of(cluster).collect();
         for (uid, app) in &self.apps {
             for ((service, index), replica) in &app.replicas {
                 let recalled = replica.lost.iter().filter(|held| held.recalling && held.cluster == *cluster);
@@ -138,13 +138,13 @@ impl Home {
         records.into_iter().for_each(|record| self.record(record, out));
     }
 
-    /// Writes down clusters whose lead is heard for the first time.
+    /// Writes down clusters whose lead is heard for the first time, or again after they were declared lost.
     pub(super) fn note_founded(&mut self, out: &mut Vec<HomeOutput>) {
-        if !self.config.remembers_clusters {
-            return;
-        }
-        let new =
-            self.clusters.values().filter(|facts| facts.reachable && !self.founded.contains(&facts.name));
+        let is_new = |name| {
+            self.written_off.clusters.contains(name)
+                || (self.config.remembers_clusters && !self.founded.contains(name))
+        };
+        let new = self.clusters.values().filter(|facts| facts.reachable && is_new(&facts.name));
         for cluster in new.map(|facts| facts.name.clone()).collect::<Vec<_>>() {
             self.record(HomeRecord::Founded { cluster, founded: true }, out);
         }
@@ -159,7 +159,12 @@ impl Home {
     /// An operator's word: nothing runs in `cluster` any more, or what runs there does not count. Every mandate it has may
     /// be given to others. Returns how many there were.
     pub fn cluster_lost(&mut self, now: BootTime, cluster: &ClusterName, out: &mut Vec<HomeOutput>) -> usize {
-        if self.is_founded(cluster) {
+        let replicas = self.apps.values().flat_map(|app| app.replicas.values());
+        let mut held = replicas.flat_map(|replica| replica.mandate.iter().chain(&replica.lost));
+        if self.is_founded(cluster)
+            || self.clusters.contains_key(cluster)
+            || held.any(|held| held.cluster == *cluster)
+        {
             self.record(HomeRecord::Founded { cluster: cluster.clone(), founded: false }, out);
         }
         let (mut found, mut unleased) = (Vec::new(), Vec::new());
@@ -257,7 +262,7 @@ impl App {
     }
 
     pub(super) fn partition(&self, service: &ServiceName) -> PartitionPolicy {
-        let found = self.spec.services.iter().find(|s| s.name == *service);
+        let found = self.service(service);
         // What is not wanted any more is only ever taken back.
         found.map_or(PartitionPolicy::Fence, |s| s.spec.partition)
     }

@@ -28,6 +28,7 @@ fn is_plain(record: &HomeRecord) -> bool {
         | HomeRecord::Offered { .. }
         | HomeRecord::Rolling { .. }
         | HomeRecord::Lost { .. }
+        | HomeRecord::Pinned { .. }
         | HomeRecord::Recalling { .. }
         | HomeRecord::KeptBy { .. }
         | HomeRecord::Succeeds { .. }
@@ -40,6 +41,8 @@ fn is_plain(record: &HomeRecord) -> bool {
         | HomeRecord::TakenOver { .. }
         | HomeRecord::Tombstone { .. }
         | HomeRecord::Founded { .. }
+        | HomeRecord::Earlier { .. }
+        | HomeRecord::WrittenOff { .. }
         | HomeRecord::ClusterDrained { .. }
         | HomeRecord::Reconciled { .. }
         | HomeRecord::Copied { .. }

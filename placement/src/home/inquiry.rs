@@ -64,6 +64,9 @@ impl App {
                 |id| theirs.mandate.iter().chain(&theirs.lost).any(|held| held.id == id && !held.recalling);
             let own_wanted = own.mandate.as_ref().filter(|held| !held.recalling);
             own.next_mandate < theirs.next_mandate
+                || (own.next_mandate == theirs.next_mandate
+                    && own.pin == theirs.pin
+                    && own.finished < theirs.finished)
                 || own_wanted.is_some_and(|held| held.id.0 < theirs.next_mandate && !wanted(held.id))
         };
         let gist = |app: &App| (app.deleting, app.epoch, app.generation);

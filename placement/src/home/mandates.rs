@@ -88,12 +88,11 @@ impl Home {
         let (cluster, recalling, offered_to) = (held.cluster.clone(), held.recalling, held.rule.offered_to);
         let (held_limit, held_grace) = (held.limit, held.grace);
         let facts = self.clusters.get(&cluster).filter(|facts| facts.reachable);
-        if offered_to.is_none() && (recalling || facts.is_none()) {
-            // Nobody was ever asked: the mandate never left.
-            self.record(HomeRecord::HandedBack { replica: replica.clone(), mandate }, out);
+        // A mandate that was never offered has not left.
+        if (recalling || facts.is_none()) && self.take_back(replica, mandate, out) {
             return;
         }
-        let Some(facts) = facts else { return };
+        let Some(facts) = self.clusters.get(&cluster).filter(|facts| facts.reachable) else { return };
         let (lead, term) = (facts.lead, facts.term);
         let Some(app) = self.apps.get(&replica.app) else { return };
         let epoch = app.epoch;
@@ -109,6 +108,10 @@ impl Home {
         // What may be done with a copy is decided of the present one; another one only says what it is.
         let (replace, replaces) = if lost { Default::default() } else { self.allowance(replica) };
         let mut spec = service.spec.clone();
+        let node =
+            app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.place().1);
+        spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
+        spec.name_receivers(&service.name, &app.spec.context.channels);
         if let Some((with, left)) = app.replica(&replica.service, replica.index).and_then(|r| r.left.clone())
         {
             // Of any mandate in between it is not known what ran.
@@ -121,7 +124,7 @@ impl Home {
             mandate,
             replica: replica.clone(),
             spec,
-            node_selector: service.node_selector.clone(),
+            node_selector: app.selector(service, replica.index),
             context: app.spec.context.clone(),
             replace,
             replaces,
@@ -146,6 +149,15 @@ impl Home {
         out.push(HomeOutput::Send { to: lead, message });
     }
 
+    /// Frees a replica for another cluster, if the rule that the models check allows it.
+    fn take_back(&mut self, replica: &ReplicaId, mandate: MandateId, out: &mut Vec<HomeOutput>) -> bool {
+        let may = self.mandate_mut(replica, mandate).is_some_and(|held| held.rule.may_go_elsewhere());
+        if may {
+            self.record(HomeRecord::HandedBack { replica: replica.clone(), mandate }, out);
+        }
+        may
+    }
+
     pub(super) fn handle_accepted(
         &mut self,
         now: BootTime,
@@ -167,15 +179,15 @@ impl Home {
         held.leaving = answer.leaving;
         held.uplink.granted = answer.uplink;
         if held.accepted.as_ref() != Some(&answer.accepted) {
-            out.push(HomeOutput::Note(HomeNote::Accepted(
-                replica.clone(),
-                cluster.clone(),
-                answer.accepted.1.clone(),
-            )));
             held.accepted = Some(answer.accepted);
+            let note = |node: &NodeName| HomeNote::Accepted(replica.clone(), cluster.clone(), node.clone());
+            out.extend(held.node().map(note).map(HomeOutput::Note));
         }
         if held.rule.offered_to <= Some(answer.told.0) {
             self.settle_bounds(replica, mandate, generation, out);
+        }
+        if answer.run == RunPhase::Finished {
+            self.note_finished(replica, generation, out);
         }
     }
 
@@ -213,6 +225,9 @@ impl Home {
         // A name may be free again at any moment, and the next bids say whether it is.
         let is_taken = declined.as_ref().is_some_and(|why| why.starts_with(NAME_TAKEN));
         let pause = now + if is_taken { ASK_SOON } else { self.config.decline_pause };
+        if self.written_off.mandates.get(&(replica.clone(), mandate)) == Some(cluster) {
+            self.record(HomeRecord::HandedBack { replica: replica.clone(), mandate }, out);
+        }
         let Some(held) = self.mandate_mut(replica, mandate) else {
             // Its node was silent when the mandate came back: it counts for as long as nobody else is given the replica.
             let entry = self.replica_mut(replica).filter(|entry| entry.newest().is_none());
@@ -226,7 +241,7 @@ impl Home {
         }
         let recalled = held.recalling;
         self.keep_left(replica, mandate, left, out);
-        self.record(HomeRecord::HandedBack { replica: replica.clone(), mandate }, out);
+        self.take_back(replica, mandate, out);
         let why = declined.unwrap_or_else(|| "returned".into());
         out.push(HomeOutput::Note(HomeNote::HandedBack(replica.clone(), cluster.clone(), why.clone())));
         if let Some(entry) = self.replica_mut(replica) {

@@ -10,9 +10,12 @@ mod constraints;
 mod contact;
 mod copies;
 mod foreign;
+mod history;
 mod inquiry;
+mod jobs;
 mod mandates;
 mod names;
+mod pins;
 mod plan;
 mod record;
 mod roll_call;
@@ -20,6 +23,7 @@ mod rollout;
 mod strays;
 mod take_over;
 mod tombstones;
+mod write_off;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -51,6 +55,7 @@ pub use constraints::UplinkShare;
 pub use copies::{AppRecords, Copy, Heard, KEEPERS};
 pub use inquiry::INQUIRY_MAX;
 pub use names::Claim;
+pub use pins::{NodeSeen, Pin};
 pub use plan::{PLANS_MAX, Plan, PlanAction, Planned};
 pub use record::HomeRecord;
 pub use rollout::{Pick, Progress};
@@ -176,6 +181,8 @@ pub struct ClusterFacts {
 pub enum HomeInput {
     /// The clusters, as known now.
     Clusters(Vec<ClusterFacts>),
+    /// The nodes, as known now: needed while [`Home::wants_nodes`].
+    Nodes(Vec<NodeSeen>),
     /// A control message of a lead.
     Message {
         /// The sender, as its certificate says.
@@ -223,6 +230,10 @@ pub enum HomeOutput {
 pub enum HomeNote {
     /// A new application, or a new specification of one.
     Applied(AppUid, AppName, u64),
+    /// The copy of that generation has not been ready for so long, and the change waits for it.
+    Stalled(ReplicaId, u64, Micros),
+    /// A job has done its work.
+    Finished(ReplicaId),
     /// All of an application's mandates are back: it is gone.
     Removed(AppUid, Namespace, AppName),
     /// A cluster runs a replica.
@@ -290,6 +301,35 @@ pub struct HomeMandate {
     ask_again: BootTime,
 }
 
+impl HomeMandate {
+    /// One that has not been offered yet.
+    fn new(id: MandateId, cluster: ClusterName) -> Self {
+        Self {
+            id,
+            cluster,
+            rule: MandateRule::default(),
+            recalling: false,
+            accepted: None,
+            run: None,
+            leaving: Leaving::No,
+            rolling: None,
+            limit: None,
+            grace: Micros(0),
+            before: None,
+            told: None,
+            uplink: UplinkShare::default(),
+            next_send: BootTime(0),
+            ask_again: BootTime(0),
+        }
+    }
+
+    /// The node of its copy. A job that has had none is reported under a token without a term.
+    #[must_use]
+    pub fn node(&self) -> Option<&NodeName> {
+        self.accepted.as_ref().filter(|(.., token)| token.term != Term::default()).map(|(_, node, _)| node)
+    }
+}
+
 /// A replica, from the home's side.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct HomeReplica {
@@ -297,6 +337,10 @@ pub struct HomeReplica {
     pub mandate: Option<HomeMandate>,
     /// Mandates of clusters that were silent for too long, until they are back.
     pub lost: Vec<HomeMandate>,
+    /// Its place, if its service has one replica for each.
+    pub pin: Option<Pin>,
+    /// The last generation under which it has done its work.
+    finished: Option<u64>,
     /// Why it is nowhere.
     pub waiting: Option<String>,
     /// The same without figures, as it was last made an event.
@@ -375,6 +419,8 @@ pub struct App {
     name_refused: Option<(String, BootTime)>,
     /// Until then it counts as just created.
     new_until: BootTime,
+    /// Changes that wait for a new copy, by service.
+    stalls: BTreeMap<ServiceName, rollout::Stall>,
 }
 
 /// Which applications are looked at.
@@ -407,6 +453,9 @@ pub struct Home {
     tombstones: tombstones::Tombstones,
     /// Clusters that have had a lead, and were not declared lost since.
     founded: BTreeSet<ClusterName>,
+    written_off: write_off::WrittenOff,
+    history: history::History,
+    nodes: pins::Nodes,
     /// Time of the next questions to keepers.
     asks_at: BootTime,
     /// Time of the next word to leads about applications taken over.
@@ -436,6 +485,9 @@ impl Home {
             looks_at: BootTime(0),
             tombstones: tombstones::Tombstones::default(),
             founded: BTreeSet::new(),
+            written_off: write_off::WrittenOff::default(),
+            history: history::History::default(),
+            nodes: pins::Nodes::new(),
             asks_at: BootTime(0),
             announces_at: BootTime(0),
         };
@@ -512,6 +564,7 @@ impl Home {
             HomeInput::Message { from, cluster, message } => {
                 self.handle_message(now, from, &cluster, message, out);
             }
+            HomeInput::Nodes(nodes) => self.see_nodes(nodes),
             HomeInput::Keepers(members) => self.keepers = members,
             HomeInput::Others(others) => {
                 self.see_others(now, others);
@@ -585,6 +638,8 @@ impl Home {
         self.announce_take_overs(now, out);
         self.adopt_orphans(now, out);
         self.assume_contact(now);
+        self.pin_replicas(out);
+        self.write_off(out);
         self.look_at(now, ALL, out);
         self.send_copies(now, out);
         self.remove_what_is_back(now, out);
@@ -600,7 +655,7 @@ impl Home {
         self.reconcile(now, scope, out);
         self.decide_bids(now, scope, out);
         self.ask_for_bids(now, scope, out);
-        self.pace_changes(scope, out);
+        self.pace_changes(now, scope, out);
         self.repeat_offers(now, scope, out);
     }
 

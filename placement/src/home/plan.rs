@@ -1,20 +1,19 @@
 //! What applying a specification would do, found out by the same bids and the same choice, and then forgotten: nothing
 //! is written down and nothing reserved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{BidLine, ControlMessage};
+use codeco_protocol::messages::{BidLine, ControlMessage, Obstacle};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::bidding::{Bidding, obstacles};
-use super::{App, AppSpec, Home, HomeMandate, HomeOutput};
+use super::{App, AppSpec, ClusterFacts, Home, HomeMandate, HomeOutput};
 use crate::decision::Decision;
 use crate::feasibility;
-use crate::mandate::MandateRule;
 use crate::score::{self, Ranking};
 
 /// Most plans under way at a time.
@@ -75,6 +74,8 @@ pub(super) struct Planning {
     /// As it would be.
     app: App,
     pub(super) bidding: Bidding,
+    /// All clusters are asked, because a sample had too little room.
+    widened: bool,
 }
 
 impl Home {
@@ -95,11 +96,14 @@ impl Home {
         };
         let generation = app.generation.saturating_add(1);
         super::apply::number_services(&app, &mut spec, generation);
-        if before.is_none() || spec.services != app.spec.services || spec.context != app.spec.context {
+        if before.is_none() || spec != app.spec {
             app.generation = generation;
         }
         app.spec = spec;
         app.add_wanted();
+        for (key, pin) in self.pin_changes(&app) {
+            app.set_pin(key, pin);
+        }
         let before = before.map(|(_, app)| app);
         let held = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
         // What stays as it is needs no place.
@@ -107,38 +111,74 @@ impl Home {
             let changes = || {
                 before.as_ref().is_none_or(|before| before.generation_of(&key.0) != app.generation_of(&key.0))
             };
-            app.wants(&key.0, key.1) && (held(key).is_none() || changes())
+            app.wants(&key.0, key.1) && !app.has_finished(&key.0, key.1) && (held(key).is_none() || changes())
         };
         let mut wanted: Vec<(ServiceName, u32)> = app.replicas.keys().filter(is_open).cloned().collect();
         wanted.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
         // The sample that the next round of bids would ask.
-        let bidders = if wanted.is_empty() { Vec::new() } else { self.sample_bidders(self.next_request) };
+        let bidders = self.bidders(&app, &wanted, self.next_request);
         self.next_plan += 1;
         let request = PLAN_BIT | self.next_plan;
-        let until = now + self.config.bid_wait;
-        for facts in &bidders {
+        let bidding =
+            Bidding { request, asked: BTreeSet::new(), answers: BTreeMap::new(), wanted, until: now };
+        self.ask_for_plan(now, Planning { before, app, bidding, widened: false }, &bidders, out);
+        Some(request)
+    }
+
+    fn ask_for_plan(
+        &mut self,
+        now: BootTime,
+        mut planning: Planning,
+        bidders: &[ClusterFacts],
+        out: &mut Vec<HomeOutput>,
+    ) {
+        let Planning { before, app, bidding, .. } = &mut planning;
+        let held = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
+        let request = bidding.request;
+        for facts in bidders {
             let context = app.spec.context.clone();
             // What runs in another cluster is replaced there: here it would take room that nobody else gets.
             let is_asked =
                 |key: &&(ServiceName, u32)| held(key).is_none_or(|held| held.cluster == facts.name);
-            let keys: Vec<(ServiceName, u32)> = wanted.iter().filter(is_asked).cloned().collect();
-            let demands = self.demands_of(&app, uid, &keys, facts);
-            let message = ControlMessage::BidRequest { request, context, demands };
-            out.push(HomeOutput::Send { to: facts.lead, message });
+            let keys: Vec<(ServiceName, u32)> = bidding.wanted.iter().filter(is_asked).cloned().collect();
+            let demands = self.demands_of(app, context.uid, &keys, facts);
+            out.push(HomeOutput::Send {
+                to: facts.lead,
+                message: ControlMessage::BidRequest { request, context, demands },
+            });
+            bidding.asked.insert(facts.name.clone());
         }
-        let asked = bidders.into_iter().map(|facts| facts.name).collect();
-        let bidding = Bidding { request, asked, answers: BTreeMap::new(), wanted, until };
-        self.plans.insert(request, Planning { before, app, bidding });
-        Some(request)
+        bidding.until = now + self.config.bid_wait;
+        self.plans.insert(request, planning);
     }
 
     /// The plan, once all bids are in or their time is over. A plan is given out once.
-    pub fn finish_plan(&mut self, now: BootTime, request: u64) -> Option<Plan> {
-        let ripe = self.plans.get(&request)?.bidding.is_ripe(now);
-        if !ripe {
+    pub fn finish_plan(&mut self, now: BootTime, request: u64, out: &mut Vec<HomeOutput>) -> Option<Plan> {
+        if !self.plans.get(&request)?.bidding.is_ripe(now) {
             return None;
         }
-        let Planning { before, mut app, bidding } = self.plans.remove(&request)?;
+        let planning = self.plans.remove(&request)?;
+        let plan = self.weigh_plan(now, planning.clone());
+        let is_left = |facts: &&ClusterFacts| {
+            facts.reachable
+                && !self.drained.contains(&facts.name)
+                && !planning.bidding.asked.contains(&facts.name)
+        };
+        let others: Vec<ClusterFacts> = self.clusters.values().filter(is_left).cloned().collect();
+        let is_open = |planned: &Planned| {
+            let key = (planned.replica.service.clone(), planned.replica.index);
+            planned.action == PlanAction::Wait && planning.app.pin(&key).is_none()
+        };
+        if planning.widened || others.is_empty() || !plan.replicas.iter().any(is_open) {
+            return Some(plan);
+        }
+        // The home would ask sample after sample.
+        self.ask_for_plan(now, Planning { widened: true, ..planning }, &others, out);
+        None
+    }
+
+    fn weigh_plan(&self, now: BootTime, planning: Planning) -> Plan {
+        let Planning { before, mut app, mut bidding, .. } = planning;
         let uid = app.spec.context.uid;
         let mut plan = Plan { generation: app.generation, replicas: Vec::new(), silent: Vec::new() };
         plan.silent.extend(bidding.asked.iter().filter(|name| !bidding.answers.contains_key(*name)).cloned());
@@ -147,10 +187,16 @@ impl Home {
         keys.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
         for key in keys {
             let replica = ReplicaId { app: uid, service: key.0.clone(), index: key.1 };
-            plan.replicas.extend(self.plan_replica(now, &mut app, before.as_ref(), &key, replica, &bidding));
+            let planned = self.plan_replica(now, &mut app, before.as_ref(), &key, replica, &bidding);
+            if let Some(Planned { action: PlanAction::Create, to: Some((cluster, _)), replica, .. }) =
+                &planned
+            {
+                bidding.pass_on(&app, replica, cluster);
+            }
+            plan.replicas.extend(planned);
         }
         plan.replicas.sort_by(|a, b| a.replica.cmp(&b.replica));
-        Some(plan)
+        plan
     }
 
     fn plan_replica(
@@ -163,15 +209,17 @@ impl Home {
         bidding: &Bidding,
     ) -> Option<Planned> {
         let held = before.and_then(|app| app.replicas.get(key)).and_then(|r| r.mandate.as_ref());
-        let at = |held: &HomeMandate| {
-            (held.cluster.clone(), held.accepted.as_ref().map(|(_, node, _)| node.clone()))
-        };
+        let at = |held: &HomeMandate| (held.cluster.clone(), held.node().cloned());
         let from = held.map(at);
         if !app.wants(&key.0, key.1) {
             let (action, why) = (PlanAction::Remove, "no longer wanted".to_owned());
             return held.map(|_| Planned { replica, action, from, to: None, decision: None, why });
         }
-        let newest = app.spec.services.iter().find(|s| s.name == key.0).map(|s| s.spec.clone())?;
+        if app.has_finished(&key.0, key.1) {
+            let (action, why) = (PlanAction::Keep, "it has finished".to_owned());
+            return Some(Planned { replica, action, to: from.clone(), from, decision: None, why });
+        }
+        let newest = app.service(&key.0)?.spec.clone();
         if let (Some(held), Some(before)) = (held, before) {
             if before.generation_of(&key.0) == Some(newest.generation) {
                 let (action, why) = (PlanAction::Keep, String::new());
@@ -206,34 +254,11 @@ impl Home {
             bidding.line(&cluster, &replica).and_then(|l| l.answer.as_ref().ok()).map(|(_, n)| n.clone());
         if let Some(entry) = app.replicas.get_mut(key) {
             // So that the next one sees this one there, as it would.
-            entry.mandate = Some(HomeMandate {
-                limit: None,
-                grace: Default::default(),
-                before: None,
-                id: MandateId(entry.next_mandate.max(1)),
-                cluster: cluster.clone(),
-                rule: MandateRule::default(),
-                recalling: false,
-                accepted: None,
-                run: None,
-                leaving: Default::default(),
-                rolling: None,
-                told: None,
-                uplink: Default::default(),
-                next_send: BootTime(0),
-                ask_again: BootTime(0),
-            });
+            entry.mandate = Some(HomeMandate::new(MandateId(entry.next_mandate.max(1)), cluster.clone()));
         }
         let why = decision.cause.clone();
         let to = Some((cluster, node));
         Planned { replica, action: PlanAction::Create, from: None, to, decision: Some(decision), why }
-    }
-}
-
-impl App {
-    /// Of a service's specification.
-    fn generation_of(&self, service: &ServiceName) -> Option<u64> {
-        self.spec.services.iter().find(|s| s.name == *service).map(|s| s.spec.generation)
     }
 }
 
@@ -287,6 +312,35 @@ fn empty(replica: &ReplicaId) -> BidLine {
 impl Bidding {
     fn line(&self, cluster: &ClusterName, replica: &ReplicaId) -> Option<&BidLine> {
         self.answers.get(cluster)?.iter().find(|line| line.replica == *replica)
+    }
+
+    /// Each cluster has bid as if it got all replicas. The room that the others have counted for one that goes to `chosen` is
+    /// free for a later one, which they have refused for want of it.
+    fn pass_on(&mut self, app: &App, replica: &ReplicaId, chosen: &ClusterName) {
+        let Some(own) = app.service(&replica.service) else { return };
+        for (_, lines) in self.answers.iter_mut().filter(|(cluster, _)| *cluster != chosen) {
+            let Some(at) = lines.iter().position(|line| line.replica == *replica) else { continue };
+            let freed = lines[at].clone();
+            let Ok((_, node)) = &freed.answer else { continue };
+            let could_have_it = |line: &&mut BidLine| {
+                let is_alike = |other: &&super::ServiceSpec| {
+                    (&other.node_selector, &other.regions) == (&own.node_selector, &own.regions)
+                        && other.spec.resources.fits_in(&own.spec.resources)
+                };
+                let lacks_room =
+                    |(name, why): &(NodeName, Obstacle)| name == node && matches!(why, Obstacle::Short(_));
+                line.answer.is_err()
+                    && app
+                        .replica(&line.replica.service, line.replica.index)
+                        .is_some_and(|r| r.mandate.is_none() && r.pin.is_none())
+                    && (line.replica.service == own.name
+                        || (line.obstacles.iter().any(lacks_room)
+                            && app.service(&line.replica.service).filter(is_alike).is_some()))
+            };
+            if let Some(line) = lines[at..].iter_mut().find(could_have_it) {
+                *line = BidLine { replica: line.replica.clone(), ..freed };
+            }
+        }
     }
 
     /// Whether nothing is to come of it.

@@ -7,8 +7,8 @@ use codeco_protocol::token::{Epoch, MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::wire::Opaque;
 
-use super::{App, AppSpec, Copy, Heard, Home, HomeMandate, HomeReplica, Pick};
-use crate::mandate::MandateRule;
+use super::jobs::{FINISHED, finished_mark};
+use super::{App, AppSpec, Copy, Heard, Home, HomeMandate, HomeReplica, Pick, Pin};
 
 /// One record of a home's journal. Variants are append-only.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -207,6 +207,31 @@ pub enum HomeRecord {
         /// Which of both.
         founded: bool,
     },
+    /// An earlier manifest of an application, as a snapshot tells it.
+    Earlier {
+        /// The application.
+        app: AppUid,
+        /// Its last number.
+        generation: u64,
+        /// In JSON.
+        manifest: Opaque,
+    },
+    /// A deletion does not wait for a mandate, because its cluster was declared lost.
+    WrittenOff {
+        /// The replica.
+        replica: ReplicaId,
+        /// The mandate.
+        mandate: MandateId,
+        /// The cluster.
+        cluster: ClusterName,
+    },
+    /// A replica stands for a place, or no longer. Members that do not know this record keep no copy of its application.
+    Pinned {
+        /// The replica.
+        replica: ReplicaId,
+        /// The place.
+        pin: Option<Pin>,
+    },
 }
 
 impl HomeRecord {
@@ -226,6 +251,7 @@ impl HomeRecord {
             | Self::Rolling { replica, .. }
             | Self::Bounded { replica, .. }
             | Self::Lost { replica, .. }
+            | Self::Pinned { replica, .. }
             | Self::Reconciled { replica, .. } => Some(replica.app),
             // The members that keep copies never place it.
             Self::Removed { .. }
@@ -235,6 +261,8 @@ impl HomeRecord {
             | Self::TakenOver { .. }
             | Self::Tombstone { .. }
             | Self::Founded { .. }
+            | Self::Earlier { .. }
+            | Self::WrittenOff { .. }
             | Self::ClusterDrained { .. }
             | Self::Copied { .. }
             | Self::CopyDropped { .. } => None,
@@ -253,6 +281,13 @@ impl Home {
                     .apps
                     .entry(*app)
                     .or_insert_with(|| App::new(*epoch, spec.clone(), *created, self.config.first_revision));
+                if entry.spec.manifest_json != spec.manifest_json {
+                    self.history.add(
+                        *app,
+                        entry.generation,
+                        Opaque(entry.spec.manifest_json.clone().into_bytes()),
+                    );
+                }
                 entry.kept.next_send = BootTime(0);
                 entry.kept.specified = entry.kept.revision;
                 entry.epoch = *epoch;
@@ -264,7 +299,16 @@ impl Home {
                     app.deleting = true;
                 }
             }
+            HomeRecord::Earlier { app, generation, manifest } => {
+                self.history.add(*app, *generation, manifest.clone());
+            }
+            HomeRecord::Pinned { replica, pin } => {
+                if let Some(app) = self.apps.get_mut(&replica.app) {
+                    app.set_pin((replica.service.clone(), replica.index), pin.clone());
+                }
+            }
             HomeRecord::Removed { app } => {
+                self.history.forget(*app);
                 if let Some(gone) = self.apps.remove(app).filter(|gone| !gone.retired) {
                     self.tombstones.add(*app, gone.epoch);
                 }
@@ -283,9 +327,11 @@ impl Home {
             }
             HomeRecord::Founded { cluster, founded: true } => {
                 self.founded.insert(cluster.clone());
+                self.written_off.clusters.remove(cluster);
             }
             HomeRecord::Founded { cluster, founded: false } => {
                 self.founded.remove(cluster);
+                self.written_off.clusters.insert(cluster.clone());
             }
             HomeRecord::Mandated { replica, mandate, cluster } => {
                 let Some(app) = self.apps.get_mut(&replica.app) else { return };
@@ -295,23 +341,7 @@ impl Home {
                     .or_insert_with(HomeReplica::default);
                 entry.next_mandate = entry.next_mandate.max(mandate.0.saturating_add(1));
                 entry.last_cluster = Some(cluster.clone());
-                entry.mandate = Some(HomeMandate {
-                    id: *mandate,
-                    cluster: cluster.clone(),
-                    rule: MandateRule::default(),
-                    recalling: false,
-                    accepted: None,
-                    run: None,
-                    leaving: Default::default(),
-                    rolling: None,
-                    limit: None,
-                    grace: Micros(0),
-                    before: None,
-                    told: None,
-                    uplink: Default::default(),
-                    next_send: BootTime(0),
-                    ask_again: BootTime(0),
-                });
+                entry.mandate = Some(HomeMandate::new(*mandate, cluster.clone()));
             }
             HomeRecord::Offered { replica, mandate, term } => {
                 if let Some(held) = self.mandate_mut(replica, *mandate) {
@@ -322,6 +352,12 @@ impl Home {
                 if let Some(held) = self.mandate_mut(replica, *mandate) {
                     held.recalling = true;
                     held.next_send = BootTime(0);
+                }
+            }
+            HomeRecord::Rolling { replica, mandate: FINISHED, pick } => {
+                if let Some(app) = self.apps.get_mut(&replica.app) {
+                    let entry = app.replicas.entry((replica.service.clone(), replica.index)).or_default();
+                    entry.finished = pick.map(|pick| pick.generation);
                 }
             }
             HomeRecord::Rolling { replica, mandate, pick } => {
@@ -403,13 +439,20 @@ impl Home {
                     entry.left = Some((*mandate, checkpoint.clone()));
                 }
             }
-            HomeRecord::HandedBack { replica, mandate } => {
-                if let Some(entry) = self.replica_mut(replica) {
-                    entry.mandate = entry.mandate.take().filter(|held| held.id != *mandate);
-                    entry.lost.retain(|held| held.id != *mandate);
-                    entry.settle_last_cluster();
-                }
+            HomeRecord::HandedBack { replica, mandate } => self.drop_mandate(replica, *mandate),
+            HomeRecord::WrittenOff { replica, mandate, cluster } => {
+                self.drop_mandate(replica, *mandate);
+                self.written_off.add(replica, *mandate, cluster);
             }
+        }
+    }
+
+    fn drop_mandate(&mut self, replica: &ReplicaId, mandate: MandateId) {
+        self.written_off.mandates.remove(&(replica.clone(), mandate));
+        if let Some(entry) = self.replica_mut(replica) {
+            entry.mandate = entry.mandate.take().filter(|held| held.id != mandate);
+            entry.lost.retain(|held| held.id != mandate);
+            entry.settle_last_cluster();
         }
     }
 
@@ -434,6 +477,7 @@ impl Home {
         records.extend(self.tombstones.iter().map(|(epoch, app)| HomeRecord::Tombstone { app, epoch }));
         for (uid, app) in &self.apps {
             records.extend(self.records_of(*uid));
+            records.extend(self.history.records(*uid));
             records
                 .extend(app.given_to.iter().map(|member| HomeRecord::GivenTo { app: *uid, member: *member }));
             records.extend(app.taken_over.then_some(HomeRecord::TakenOver { app: *uid }));
@@ -443,6 +487,7 @@ impl Home {
                 Some(HomeRecord::Left { replica, mandate, checkpoint })
             }));
         }
+        records.extend(self.written_off.records());
         for (app, copy) in &self.copies {
             let (epoch, revision, bytes) = (copy.epoch, copy.revision, copy.records.clone());
             records.push(HomeRecord::Copied { app: *app, epoch, revision, records: bytes });
@@ -499,6 +544,7 @@ impl App {
             rival: None,
             name_refused: None,
             new_until: BootTime(0),
+            stalls: std::collections::BTreeMap::new(),
             kept: super::copies::Kept { revision, ..Default::default() },
         }
     }
@@ -537,6 +583,8 @@ impl App {
 
 fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<HomeRecord>) {
     let replica = || replica.clone();
+    records.extend(entry.pin.clone().map(|pin| HomeRecord::Pinned { replica: replica(), pin: Some(pin) }));
+    records.extend(entry.finished.map(|generation| finished_mark(replica(), generation)));
     for held in &entry.lost {
         snapshot_mandate(&replica(), held, records);
         records.push(HomeRecord::Lost { replica: replica(), mandate: held.id, recalled: held.recalling });

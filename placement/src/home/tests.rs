@@ -514,6 +514,7 @@ mod brake;
 mod contact;
 mod copies;
 mod handover;
+mod life;
 mod plan;
 mod roll_call;
 mod together;

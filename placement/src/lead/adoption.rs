@@ -66,25 +66,25 @@ impl Lead {
         let same = (mandate.epoch, mandate.mandate) == (token.epoch, token.mandate);
         let known = mandate.stage.placement().is_some_and(|p| p.token == token);
         if same && mandate.stage.adopt(Placement { token, node, incarnation }) && !known {
-            mandate.placed_generation = copy.spec.generation;
-            mandate.placed_fenced = copy.spec.partition == PartitionPolicy::Fence;
-            mandate.placed_resources = copy.spec.resources.clone();
+            mandate.placed.generation = copy.spec.generation;
+            mandate.placed.fenced = copy.spec.partition == PartitionPolicy::Fence;
+            mandate.placed.resources = copy.spec.resources.clone();
             self.reserve_for_adopted(&replica, out);
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };
-            mandate.run = run;
+            mandate.placed.run = run;
             // Permissions for another copy do not hold for this one.
-            (mandate.replace, mandate.gives_way) = (Replace::Keep, None);
-            mandate.idle_since = None;
-            mandate.twin_until = BootTime(0);
-            mandate.adrift = false;
-            mandate.last = Some(Placement { token, node, incarnation });
-            if run == RunPhase::Waiting && mandate.unconfirmed {
-                mandate.returns_to = Some(node);
+            (mandate.change.replace, mandate.change.gives_way) = (Replace::Keep, None);
+            mandate.search.idle_since = None;
+            mandate.holds.twin_until = BootTime(0);
+            mandate.holds.adrift = false;
+            mandate.search.last = Some(Placement { token, node, incarnation });
+            if run == RunPhase::Waiting && mandate.holds.unconfirmed {
+                mandate.search.returns_to = Some(node);
             }
             if phase == HeldPhase::Stopping {
                 // It may run until the node has proven its end; until then it goes nowhere else.
                 mandate.stage.close();
-                mandate.next_send = now;
+                mandate.placed.next_send = now;
             }
             if run != RunPhase::Waiting && copy.spec.partition == PartitionPolicy::Fence {
                 self.confirm(now, &replica, out);
@@ -113,7 +113,7 @@ impl Lead {
     /// The copy that counts, if it needs a lease and `token` was placed later. That proves its end: it was adopted from a
     /// report that came late, or from a disk that has gone back.
     fn ended_before(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
-        let m = self.mandates.get(replica).filter(|m| m.placed_fenced && !self.ready)?;
+        let m = self.mandates.get(replica).filter(|m| m.placed.fenced && !self.ready)?;
         let same = (m.epoch, m.mandate) == (token.epoch, token.mandate);
         m.stage.placement().filter(|p| same && p.token < token)
     }
@@ -153,7 +153,11 @@ impl Lead {
         match self.mandates.get(replica) {
             None => true,
             // The copy that is being replaced would be stopped for itself, or for an earlier one that may have ended since.
-            Some(m) if m.outgoing.as_ref().is_some_and(|outgoing| token <= outgoing.placement.token) => false,
+            Some(m)
+                if m.change.outgoing.as_ref().is_some_and(|outgoing| token <= outgoing.placement.token) =>
+            {
+                false
+            }
             Some(m) if self.ready => !self.needs_lease(m, token),
             // Any other copy that has replaced it is later still, and takes its place in turn.
             Some(_) if self.earlier_than(replica, token).is_some() => true,

@@ -10,11 +10,8 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::{Lead, LeadOutput, NEW};
+use super::{Cause, Lead, LeadOutput};
 use crate::attempt::{Placement, Stage};
-
-/// Why a replica that was never placed is placed again, if a node has not answered.
-pub(super) const SILENT: &str = "node did not answer";
 
 impl Lead {
     /// Repeats orders that were not answered, and gives up reservations that were not in time.
@@ -24,24 +21,24 @@ impl Lead {
         self.mandates.each_awake(|replica, m| {
             match m.stage {
                 // The time that the step took in which it was asked for is not its node's.
-                Stage::Reserving(_) if m.asked.is_none() => m.asked = Some(now),
-                Stage::Reserving(p) if m.asked.is_some_and(|asked| now.since(asked) >= patience) => {
-                    m.refused.insert(p.node);
+                Stage::Reserving(_) if m.search.asked.is_none() => m.search.asked = Some(now),
+                Stage::Reserving(p) if m.search.asked.is_some_and(|asked| now.since(asked) >= patience) => {
+                    m.search.refused.insert(p.node);
                     m.stage = Stage::Idle;
-                    m.next_try = now;
-                    if m.cause == NEW {
-                        m.cause = SILENT;
+                    m.search.next_try = now;
+                    if m.search.cause == Cause::New {
+                        m.search.cause = Cause::Silent;
                     }
                     self.patience = Micros(patience.0 * 2).min(self.config.lease.duration);
                 }
-                Stage::Committing(p) if m.next_send <= now => {
-                    m.next_send = now + resend;
+                Stage::Committing(p) if m.placed.next_send <= now => {
+                    m.placed.next_send = now + resend;
                     let (incarnation, token, spec) = (p.incarnation, p.token, m.spec_for(p.token));
                     let replica = replica.clone();
                     orders.push((p.node, ControlMessage::Commit { incarnation, replica, token, spec }));
                 }
-                Stage::Closing(p) if m.next_send <= now => {
-                    m.next_send = now + resend;
+                Stage::Closing(p) if m.placed.next_send <= now => {
+                    m.placed.next_send = now + resend;
                     let (term, token, replica) = (self.term, p.token, replica.clone());
                     orders.push((p.node, ControlMessage::Close { term, replica, token }));
                 }

@@ -44,7 +44,7 @@ impl Member {
 impl Mandate {
     /// Whether it waits for a missing node as long as the brake holds.
     pub(super) fn waits_for_its_node(&self) -> bool {
-        self.adrift && !self.recalled && self.stage == Stage::Idle
+        self.holds.adrift && !self.recalled && self.holds.finished.is_none() && self.stage == Stage::Idle
     }
 }
 
@@ -96,7 +96,7 @@ impl Lead {
         let held: Vec<ReplicaId> = self
             .mandates
             .awake()
-            .filter(|(_, m)| m.waits_for_its_node() && !m.told_held)
+            .filter(|(_, m)| m.waits_for_its_node() && !m.holds.told_held)
             .map(|(replica, _)| replica.clone())
             .collect();
         if held.is_empty() {
@@ -105,7 +105,7 @@ impl Lead {
         let usual = self.usual(std::iter::empty());
         for replica in held {
             let Some(m) = self.mandates.get(&replica) else { continue };
-            let sites = self.sites(now, &m.wanted(&replica, &m.refused));
+            let sites = self.sites(now, &m.wanted(&replica, &m.search.refused));
             let ranking = score::rank_nodes(
                 &sites,
                 &m.spec.resources,
@@ -121,7 +121,7 @@ impl Lead {
             let mut decision = self.decision(&replica, ranking, None, None);
             decision.cause = why.clone();
             if let Some(m) = self.mandates.get_mut(&replica) {
-                m.told_held = true;
+                m.holds.told_held = true;
             }
             out.push(LeadOutput::Decided(Box::new(decision)));
             out.push(LeadOutput::Note(LeadNote::Unplaceable(replica, why)));
@@ -161,10 +161,10 @@ impl Lead {
     fn let_go(&mut self, now: BootTime) -> usize {
         let mut held = 0;
         self.mandates.each_awake(|_, m| {
-            m.told_held = false;
+            m.holds.told_held = false;
             if m.waits_for_its_node() {
                 held += 1;
-                m.next_try = now;
+                m.search.next_try = now;
             }
         });
         held

@@ -27,7 +27,7 @@ impl Lead {
     }
 
     pub(super) fn doubt(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        let asks = |m: &Mandate| !m.unconfirmed && m.spec.asks_after_cold_start();
+        let asks = |m: &Mandate| !m.holds.unconfirmed && m.spec.asks_after_cold_start();
         if self.mandates.get(replica).is_some_and(asks) && Rule::ColdStartAsks.holds() {
             self.record(Doubt::Unconfirmed.raised(replica), out);
         }
@@ -35,12 +35,12 @@ impl Lead {
 
     /// The mandate is still this cluster's.
     pub(super) fn confirm(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        if !self.mandates.get(replica).is_some_and(|m| m.unconfirmed) {
+        if !self.mandates.get(replica).is_some_and(|m| m.holds.unconfirmed) {
             return;
         }
         self.record(Doubt::Unconfirmed.settled(replica), out);
-        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.suspended) {
-            (m.suspended, m.next_try) = (false, now);
+        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.suspended) {
+            (m.holds.suspended, m.search.next_try) = (false, now);
             out.push(LeadOutput::Note(LeadNote::HomeHeard(replica.clone())));
         }
     }
@@ -52,7 +52,9 @@ impl Lead {
             return;
         }
         for (replica, m) in self.mandates.iter().skip(done).take(ROUND_MAX) {
-            if !m.recalled && (m.wanted_at < self.office_since || now.since(m.wanted_at) > UNASKED_MAX) {
+            if !m.recalled
+                && (m.talk.wanted_at < self.office_since || now.since(m.talk.wanted_at) > UNASKED_MAX)
+            {
                 self.send(m.home.owner, self.holds(replica, m), out);
             }
         }

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_protocol::api::{NODE_AFFINITY, meets_affinity};
 use codeco_protocol::demands::{
     ARCH_LABEL, ClusterTraits, Level, PlaceRules, REGION_LABEL, ZONE_LABEL, architecture,
 };
@@ -45,6 +46,8 @@ pub(super) struct Wanted<'a> {
     pub(super) once: bool,
     /// Of its specification, if that is known.
     pub(super) generation: Option<u64>,
+    /// Ports of its node that it needs for itself; a bid does not name them.
+    pub(super) ports: Option<&'a BTreeSet<String>>,
     /// What is free on each node, where that has been found out.
     pub(super) rooms: Option<&'a Rooms>,
 }
@@ -60,8 +63,21 @@ impl<'a> Wanted<'a> {
         refused: &'a BTreeSet<NodeId>,
     ) -> Self {
         let (given, beside, once, generation) = (&[][..], false, false, None);
-        let rooms = None;
-        Self { replica, context, rules, selector, resources, refused, given, beside, once, generation, rooms }
+        let (rooms, ports) = (None, None);
+        Self {
+            replica,
+            context,
+            rules,
+            selector,
+            resources,
+            refused,
+            given,
+            beside,
+            once,
+            generation,
+            rooms,
+            ports,
+        }
     }
 
     /// What a home asks for, of which nobody has a mandate yet.
@@ -105,6 +121,8 @@ pub(super) struct Occupants<'a> {
     pub(super) ends: Vec<End<'a>>,
     /// The node of the copy that it is to replace.
     pub(super) replaced: Option<NodeId>,
+    /// Nodes on which another copy has one of its ports, and that port.
+    ports_taken: BTreeMap<NodeId, &'a str>,
     /// Where something is reserved for its channels.
     links: Option<Links>,
 }
@@ -171,8 +189,10 @@ pub(super) fn copies_of<'a>(
         let present = m
             .stage
             .placement()
-            .map(|p| occupant(p.node, p.token, &m.spec.resources, m.placed_channels.as_slice(), false));
+            .filter(|_| m.holds.finished.is_none())
+            .map(|p| occupant(p.node, p.token, &m.spec.resources, m.placed.channels.as_slice(), false));
         let outgoing = m
+            .change
             .outgoing
             .as_ref()
             .map(|o| occupant(o.placement.node, o.placement.token, o.resources(), o.channels(), true));
@@ -206,7 +226,7 @@ impl Lead {
                 (false, _) => Some(other),
             }
         };
-        let has_copy = |m: &Mandate| m.stage.placement().is_some() || m.outgoing.is_some();
+        let has_copy = |m: &Mandate| m.stage.placement().is_some() || m.change.outgoing.is_some();
         let rooms = wanted.rooms.filter(|_| !self.mandates.get(wanted.replica).is_some_and(has_copy));
         let counted = rooms.is_none().then(|| copies_of(self.mandates.awake()).filter_map(seen));
         let fresh: Vec<Occupant<'a>> = counted.into_iter().flatten().chain(given.clone()).collect();
@@ -224,6 +244,7 @@ impl Lead {
             ends: self.ends(wanted, &of_app),
             replaced: self.to_be_replaced(wanted.replica),
             links: self.links(wanted, &of_app),
+            ports_taken: self.ports_taken(wanted),
             rooms,
             fresh,
         };
@@ -238,6 +259,17 @@ impl Lead {
             }
         }
         placed
+    }
+
+    fn ports_taken<'a>(&'a self, wanted: &Wanted<'a>) -> BTreeMap<NodeId, &'a str> {
+        let mut taken = BTreeMap::new();
+        let Some(ports) = wanted.ports.filter(|ports| !ports.is_empty()) else { return taken };
+        for (replica, m) in self.mandates.iter().filter(|(replica, _)| *replica != wanted.replica) {
+            if let Some(port) = m.ports.intersection(ports).next() {
+                taken.extend(copies_of(std::iter::once((replica, m))).map(|copy| (copy.node, port.as_str())));
+            }
+        }
+        taken
     }
 
     /// The placed partners of the replica's channels.
@@ -266,7 +298,7 @@ impl Lead {
     fn will_follow(&self, wanted: &Wanted<'_>, copy: &ReplicaId) -> bool {
         // What changes where it may be changes those that follow it, too.
         let newest = wanted.generation.unwrap_or(u64::MAX);
-        let is_outdated = |m: &Mandate| m.placed_generation < m.newest.max(newest);
+        let is_outdated = |m: &Mandate| m.placed.generation < m.talk.newest.max(newest);
         wanted.rules.followers.contains(&copy.service) && self.mandates.get(copy).is_some_and(is_outdated)
     }
 
@@ -289,6 +321,9 @@ impl Lead {
         let facts = member.facts.as_ref()?;
         unsuitable(wanted, facts)
             .or_else(|| spread(wanted, node, facts, placed))
+            .or_else(|| {
+                Some(Obstacle::Other(format!("host port {} is taken", placed.ports_taken.get(&node)?)))
+            })
             .or_else(|| power(wanted, facts))
             .or_else(|| self.link_obstacle(node, placed.links.as_ref()?))
     }
@@ -305,7 +340,7 @@ impl Lead {
         self.mandates
             .iter()
             .filter(|(replica, m)| {
-                Some(*replica) != except && (m.stage.placement().is_some() || m.outgoing.is_some())
+                Some(*replica) != except && (m.stage.placement().is_some() || m.change.outgoing.is_some())
             })
             .map(|(_, m)| m.rules.uplink)
             .sum()
@@ -359,15 +394,15 @@ impl Lead {
     pub(super) fn reserve_for_adopted(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let uplink = std::mem::take(&mut m.rules.uplink);
-        m.placed_channels.clear();
+        m.placed.channels.clear();
         let without = self.overbooked_links();
         let Some(m) = self.mandates.get_mut(replica) else { return };
         m.rules.uplink = uplink;
-        m.placed_channels.clone_from(&m.context.channels);
+        m.placed.channels.clone_from(&m.context.channels);
         let with = self.overbooked_links();
         let Some(over) = with.into_iter().find(|link| !without.contains(link)) else { return };
         let Some(m) = self.mandates.get_mut(replica) else { return };
-        m.placed_channels.clear();
+        m.placed.channels.clear();
         if uplink.0 > 0 {
             let rules = PlaceRules { uplink: BitsPerSecond(0), ..m.rules.clone() };
             let context = m.context.clone();
@@ -438,7 +473,11 @@ pub(super) fn labels_asked_for(wanted: &Wanted<'_>, facts: &NodeFacts) -> BTreeM
         let (_, value) = wanted.selector.iter().find(|(one, _)| one == key)?;
         Some((key.clone(), if is_same(key, has, value) { value } else { has }.clone()))
     };
-    facts.labels.iter().filter_map(asked).collect()
+    let met = wanted
+        .selector
+        .iter()
+        .filter(|wanted| wanted.0 == NODE_AFFINITY && has_labels(std::slice::from_ref(wanted), facts));
+    facts.labels.iter().filter_map(asked).chain(met.cloned()).collect()
 }
 
 /// Released agents label their architecture by Rust's name, and manifests written for them select by it.
@@ -448,9 +487,24 @@ fn is_same(key: &str, has: &str, wanted: &str) -> bool {
 
 /// Whether a node is one for `wanted` and its labels, as far as other replicas cannot change that.
 pub(super) fn suits(wanted: &Wanted<'_>, facts: &NodeFacts) -> bool {
-    wanted.selector.iter().all(|(key, value)| label(facts, key).is_some_and(|has| is_same(key, has, value)))
+    has_labels(wanted.selector, facts)
         && unsuitable(wanted, facts).is_none()
         && power(wanted, facts).is_none()
+}
+
+/// The same for a home's demand.
+pub(crate) fn takes(context: &AppContext, demand: &Demand, facts: &NodeFacts) -> bool {
+    suits(&Wanted::of(context, demand, &BTreeSet::new()), facts)
+}
+
+/// Checks a node against the labels and the affinity of a selector.
+pub(crate) fn has_labels(selector: &[(String, String)], facts: &NodeFacts) -> bool {
+    let read =
+        |key: &str| label(facts, key).map(|has| if key == ARCH_LABEL { architecture(has) } else { has });
+    selector.iter().all(|(key, value)| match key.as_str() {
+        NODE_AFFINITY => meets_affinity(value, read),
+        _ => label(facts, key).is_some_and(|has| is_same(key, has, value)),
+    })
 }
 
 fn level(field: &str, wanted: Level, declared: Option<Level>) -> Option<Obstacle> {

@@ -28,7 +28,7 @@ pub(super) enum Standing {
 impl Lead {
     pub(super) fn standing(&self, now: BootTime, m: &Mandate) -> Standing {
         // A copy that was started without a lease runs on by that rule: only the next one waits.
-        if m.unconfirmed && (m.placed_fenced || !matches!(m.stage, Stage::Held(_))) {
+        if m.holds.unconfirmed && (m.placed.fenced || !matches!(m.stage, Stage::Held(_))) {
             return Standing::Over;
         }
         let Some(limit) = m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence) else {
@@ -107,8 +107,8 @@ impl Lead {
         }
         if self.contacts.get_mut(&from).is_some_and(|contact| contact.answered(nonce)) {
             self.mandates.each_awake(|replica, m| {
-                if m.home.owner == from && !m.unconfirmed && std::mem::take(&mut m.suspended) {
-                    m.next_try = now;
+                if m.home.owner == from && !m.holds.unconfirmed && std::mem::take(&mut m.holds.suspended) {
+                    m.search.next_try = now;
                     out.push(LeadOutput::Note(LeadNote::HomeHeard(replica.clone())));
                 }
             });
@@ -121,22 +121,22 @@ impl Lead {
             .mandates
             .awake()
             // A node that has yet to report may confirm it.
-            .filter(|(_, m)| self.ready || !m.unconfirmed)
-            .filter(|(_, m)| !m.suspended && self.standing(now, m) == Standing::Over)
+            .filter(|(_, m)| self.ready || !m.holds.unconfirmed)
+            .filter(|(_, m)| !m.holds.suspended && self.standing(now, m) == Standing::Over)
             .map(|(replica, _)| replica.clone())
             .collect();
         for replica in over {
             let Some(m) = self.mandates.get_mut(&replica) else { continue };
-            m.suspended = true;
+            m.holds.suspended = true;
             if !m.stage.may_run()
-                && let Some(outgoing) = m.outgoing.take()
+                && let Some(outgoing) = m.change.outgoing.take()
             {
                 m.stage.close();
                 m.stage.adopt(outgoing.placement);
             }
             let closes = m.stage.close();
-            m.next_send = now;
-            if m.unconfirmed {
+            m.placed.next_send = now;
+            if m.holds.unconfirmed {
                 out.push(LeadOutput::Note(LeadNote::AwaitsHome(replica)));
             } else if closes {
                 out.push(LeadOutput::Note(LeadNote::HomeLost(replica)));
@@ -146,7 +146,7 @@ impl Lead {
 
     /// When the next right ends.
     pub(super) fn next_end(&self) -> Option<BootTime> {
-        let is_bound = |m: &Mandate| !m.suspended && m.spec.partition == PartitionPolicy::Fence;
+        let is_bound = |m: &Mandate| !m.holds.suspended && m.spec.partition == PartitionPolicy::Fence;
         let ends = self.mandates.awake().filter(|(_, m)| is_bound(m));
         ends.filter_map(|(_, m)| self.contacts.get(&m.home.owner)?.until(m.spec.lost_after?)).min()
     }

@@ -3,7 +3,7 @@
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::{Lead, LeadNote, LeadOutput, LeadRecord};
+use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord};
 
 /// Why a node stays enrolled. Nothing has changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -68,9 +68,9 @@ impl Lead {
         for replica in left {
             if let Some(mandate) = self.mandates.get_mut(&replica) {
                 mandate.stage.waited_out(node);
-                mandate.adrift = false;
+                mandate.holds.adrift = false;
             }
-            self.after_end(now, &replica, "node forgotten", out);
+            self.after_end(now, &replica, Cause::NodeForgotten, out);
         }
         out.push(LeadOutput::Note(LeadNote::Forgotten(name)));
         Ok(())

@@ -63,7 +63,7 @@ impl Lead {
     ) {
         let is_last = self.mandates.get(&replica).is_some_and(|m| {
             // Its node may have been waited out before it could tell: until another copy may run, it is still the last.
-            let last = if m.stage.may_run() { m.stage.placement() } else { m.last };
+            let last = if m.stage.may_run() { m.stage.placement() } else { m.search.last };
             last.is_some_and(|p| p.node == from && p.token == token)
         });
         // A lead that has taken office since may never have known that its node had it, but for that node's word.

@@ -16,7 +16,7 @@ use crate::rules::Rule;
 impl Mandate {
     /// Neither the present copy nor the next one must be alone.
     pub(super) fn may_overlap(&self) -> bool {
-        self.spec.partition == PartitionPolicy::Autonomous && !self.placed_fenced
+        self.spec.partition == PartitionPolicy::Autonomous && !self.placed.fenced
     }
 }
 
@@ -89,7 +89,7 @@ impl Lead {
 
     /// Lets the first copy with a lease be placed once the end of all those without one is proven.
     pub(super) fn settle_unleased(&mut self, out: &mut Vec<LeadOutput>) {
-        let waiting = self.mandates.awake().filter(|(_, m)| m.unleased);
+        let waiting = self.mandates.awake().filter(|(_, m)| m.holds.unleased);
         for replica in waiting.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
             let nodes = self.may_have_a_copy(&replica);
             let lost = nodes.iter().filter_map(|node| self.members.get(node)).find(|member| member.lost);
@@ -97,7 +97,9 @@ impl Lead {
             let Some(m) = self.mandates.get_mut(&replica) else { continue };
             if m.spec.partition != PartitionPolicy::Fence || (nodes.is_empty() && !m.stage.may_run()) {
                 self.record(Doubt::Unleased.settled(&replica), out);
-            } else if let Some(node) = lost.filter(|_| !std::mem::replace(&mut m.told_unplaceable, true)) {
+            } else if let Some(node) =
+                lost.filter(|_| !std::mem::replace(&mut m.search.told_unplaceable, true))
+            {
                 out.push(LeadOutput::Note(LeadNote::AwaitsNode(replica, node)));
             }
         }

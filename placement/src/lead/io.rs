@@ -3,7 +3,7 @@
 use codeco_protocol::ids::{ClusterName, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Epoch, Term, Token};
-use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
+use codeco_protocol::units::{BitsPerSecond, BootTime, Micros, WallTime};
 
 use super::{LeadRecord, MOVES_PER_SECOND};
 use crate::advice::Advice;
@@ -14,6 +14,8 @@ use crate::lease::LeaseConfig;
 /// Settings that do not change while the process lives.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LeadConfig {
+    /// The wall clock when the machine booted, for schedules.
+    pub booted: WallTime,
     /// The lead itself.
     pub id: MemberId,
     /// Its cluster.
@@ -39,6 +41,7 @@ impl LeadConfig {
     #[must_use]
     pub fn new(id: MemberId, cluster: ClusterName, lease: LeaseConfig) -> Self {
         Self {
+            booted: WallTime(0),
             id,
             cluster,
             lease,
@@ -70,6 +73,8 @@ pub enum LeadInput {
     },
     /// Forecasts. Forgotten at the next start: it is only advice.
     Advice(Advice),
+    /// The wall clock, for schedules.
+    Clock(WallTime),
     /// Time has passed.
     Tick,
 }

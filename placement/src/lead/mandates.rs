@@ -51,17 +51,20 @@ impl Mandate {
     /// Whether nothing is to be done with it before something changes, as far as can be told without its node.
     pub(super) fn is_at_rest(&self) -> bool {
         let Stage::Held(p) = self.stage else { return false };
-        let knows = self.told.as_ref().is_some_and(|told| {
+        let knows = self.talk.told.as_ref().is_some_and(|told| {
             (told.token, told.run, told.generation, told.leaving)
-                == (p.token, self.run, self.placed_generation, Leaving::No)
+                == (p.token, self.placed.run, self.placed.generation, Leaving::No)
         });
         knows
-            && is_available(self.run)
-            && self.outgoing.is_none()
-            && self.gives_way.is_none()
+            && is_available(self.placed.run)
+            && !self.has_just_finished()
+            // Its next time is waited for.
+            && (self.holds.finished.is_none() || self.spec.schedule().is_none())
+            && self.change.outgoing.is_none()
+            && self.change.gives_way.is_none()
             // Its home is asked again and again whether it is there.
             && self.spec.lost_after.is_none()
-            && !(self.recalled || self.suspended || self.unconfirmed || self.unleased || self.is_outdated())
+            && !(self.recalled || self.holds.suspended || self.holds.unconfirmed || self.holds.unleased || self.is_outdated())
     }
 }
 

@@ -4,12 +4,13 @@
 //! are records about nodes that do not exist instead: ids of members are random UUIDs, and these have no valid version.
 
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
-use codeco_protocol::token::{Term, Token};
-use codeco_protocol::units::Micros;
+use codeco_protocol::token::{Attempt, Term, Token};
+use codeco_protocol::units::{Micros, WallTime};
 
 use super::{Lead, LeadRecord, Mandate};
 
 const LEASES: NodeId = MemberId(u128::MAX);
+const FINISHED: NodeId = MemberId(u128::MAX - 3);
 
 /// A reason why a mandate's next copy waits. Written as a debt: a copy may run where this lead does not see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,11 +58,29 @@ impl LongestLease {
 }
 
 impl Mandate {
+    /// A job has had nothing to do since that time, or has again. The mark names mandate and generation, because older voters
+    /// keep it beyond both.
+    pub(super) fn finished_mark(&self, replica: &ReplicaId, since: Option<WallTime>) -> LeadRecord {
+        let (node, replica) = (FINISHED, replica.clone());
+        match since {
+            Some(since) => LeadRecord::Owed { node, replica, token: self.finished_token(since) },
+            None => LeadRecord::Settled { node, replica },
+        }
+    }
+
+    fn finished_token(&self, since: WallTime) -> Token {
+        let term = Term { number: self.spec.generation, ..Term::default() };
+        Token { epoch: self.epoch, mandate: self.mandate, term, attempt: Attempt(since.0) }
+    }
+
     /// The marks that stand for its doubts.
     pub(super) fn marks(&self, replica: &ReplicaId) -> impl Iterator<Item = LeadRecord> {
-        let raised =
-            Doubt::ALL.into_iter().zip([self.unconfirmed, self.unleased]).filter(|(_, raised)| *raised);
-        raised.map(|(doubt, _)| doubt.raised(replica))
+        let raised = Doubt::ALL
+            .into_iter()
+            .zip([self.holds.unconfirmed, self.holds.unleased])
+            .filter(|(_, raised)| *raised);
+        let finished = self.holds.finished.map(|since| self.finished_mark(replica, Some(since)));
+        raised.map(|(doubt, _)| doubt.raised(replica)).chain(finished)
     }
 }
 
@@ -78,10 +97,21 @@ impl Lead {
             }
             _ => return false,
         };
+        if *node == FINISHED {
+            if let Some(m) = self.mandates.get_mut(replica) {
+                m.holds.finished = match record {
+                    LeadRecord::Owed { token, .. } => {
+                        Some(WallTime(token.attempt.0)).filter(|since| m.finished_token(*since) == *token)
+                    }
+                    _ => None,
+                };
+            }
+            return true;
+        }
         let Some(doubt) = Doubt::ALL.into_iter().find(|doubt| doubt.node() == *node) else { return false };
         match (self.mandates.get_mut(replica), doubt) {
-            (Some(m), Doubt::Unconfirmed) => m.unconfirmed = raised,
-            (Some(m), Doubt::Unleased) => m.unleased = raised,
+            (Some(m), Doubt::Unconfirmed) => m.holds.unconfirmed = raised,
+            (Some(m), Doubt::Unleased) => m.holds.unleased = raised,
             (None, _) => {}
         }
         true

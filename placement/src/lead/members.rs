@@ -7,7 +7,7 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::contact::Standing;
-use super::{HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, NODES_MAX};
+use super::{Cause, HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, NODES_MAX};
 use crate::attempt::Stage;
 use crate::lease::LeadLease;
 
@@ -210,7 +210,7 @@ impl Lead {
             .collect();
         for (replica, token) in gone {
             self.wait_out_twin(&replica);
-            self.attempt_ended(now, &replica, token, "node lost its copy", out);
+            self.attempt_ended(now, &replica, token, Cause::CopyLost, out);
         }
         let settled: Vec<ReplicaId> = self
             .owed
@@ -231,7 +231,7 @@ impl Lead {
         self.mandates.get(replica).is_none_or(|m| {
             self.needs_lease(m, token)
                 || m.recalled
-                || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.run))
+                || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.placed.run))
                 || (m.epoch, m.mandate) != (token.epoch, token.mandate)
                 || ((!self.ready || m.stage.placement().is_some()) && self.waits_for_a_lease(replica, token))
         })
@@ -306,7 +306,7 @@ impl Lead {
                     member.next_fence = now;
                 } else {
                     mandate.stage = Stage::Committing(p);
-                    mandate.next_send = now;
+                    mandate.placed.next_send = now;
                 }
             }
         });
@@ -376,7 +376,8 @@ impl Lead {
             .collect();
         self.mandates.each_awake(|_, mandate| {
             // Now a debt like any other: it may be taken back when the node returns.
-            mandate.outgoing = mandate.outgoing.take().filter(|outgoing| outgoing.placement.node != node);
+            mandate.change.outgoing =
+                mandate.change.outgoing.take().filter(|outgoing| outgoing.placement.node != node);
         });
         for (replica, token, may_run) in copies {
             if may_run {
@@ -384,10 +385,10 @@ impl Lead {
             }
             if let Some(mandate) = self.mandates.get_mut(&replica) {
                 mandate.stage.waited_out(node);
-                mandate.adrift |= may_run;
-                mandate.told_held = false;
+                mandate.holds.adrift |= may_run;
+                mandate.holds.told_held = false;
             }
-            self.after_end(now, &replica, "node lost", out);
+            self.after_end(now, &replica, Cause::NodeLost, out);
         }
     }
 

@@ -8,6 +8,7 @@
 mod adoption;
 mod answers;
 mod brake;
+mod cause;
 mod cold;
 mod constraints;
 mod contact;
@@ -16,6 +17,7 @@ mod forget;
 mod handover;
 mod in_force;
 mod io;
+mod jobs;
 mod links;
 mod mandates;
 mod marks;
@@ -32,6 +34,7 @@ mod survey;
 mod transfer;
 mod twins;
 mod unmet;
+mod unplaceable;
 mod usual;
 mod waiting;
 
@@ -40,7 +43,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_protocol::ids::{MemberId, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Term, Token};
-use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use super::advice::Advice;
 use super::attempt::Stage;
@@ -50,18 +53,18 @@ use super::lease::LeadLease;
 use super::takeover::Takeover;
 
 pub use brake::{BrakeError, BrakeState};
+use cause::Cause;
 pub use constraints::power_of;
+pub(crate) use constraints::{has_labels, takes};
 pub use forget::ForgetError;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub use preempt::Preemption;
 pub use record::LeadRecord;
 pub(crate) use replace::is_available;
 use state::HandedBack;
-pub use state::{Mandate, Member};
+pub use state::{Mandate, Member, Placed};
 pub use transfer::{TRANSFERS_MAX, Transfer, TransferError};
 
-/// Why a replica that was never placed is placed.
-const NEW: &str = "new replica";
 /// Most mandates of one cluster.
 pub const MANDATES_MAX: usize = 65_536;
 /// Moves in a second unless configured otherwise. Half of them may come at once: what a node with five hundred replicas has
@@ -214,6 +217,7 @@ impl Lead {
                     self.stirred |= !out[before..].iter().all(is_plain_grant);
                 }
             }
+            LeadInput::Clock(wall) => self.config.booted = WallTime(wall.0.saturating_sub(now.0 / 1_000)),
             LeadInput::Tick => {}
         }
     }
@@ -260,11 +264,11 @@ impl Lead {
                 mandate.stage = Stage::Idle;
             }
             // Where its copy is will be reported, or it may be where nothing is heard from.
-            mandate.adrift = true;
-            mandate.told_held = false;
-            if matches!(mandate.cause, NEW | answers::SILENT) {
+            mandate.holds.adrift = true;
+            mandate.holds.told_held = false;
+            if mandate.search.cause.is_new() {
                 // It may have run before: not handed back at the first refusal.
-                mandate.cause = "lead took office";
+                mandate.search.cause = Cause::TookOffice;
             }
         });
         self.wait_out_unreported();
@@ -339,6 +343,7 @@ impl Lead {
     /// What time alone brings about.
     fn work(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         self.looked_at = now;
+        self.tend_jobs(now, out);
         self.fence_the_silent(now, out);
         self.ask_homes(now, out);
         self.wait_out_the_lost(now, out);
@@ -439,16 +444,20 @@ impl Lead {
         for (_, mandate) in self.mandates.awake() {
             let due = match mandate.stage {
                 // Before the takeover is complete nothing is placed, nor what may not run while its home is silent.
+                Stage::Idle if mandate.holds.finished.is_some() => continue,
                 Stage::Idle
-                    if !self.ready || !self.may_move(mandate) || mandate.suspended || mandate.unleased =>
+                    if !self.ready
+                        || !self.may_move(mandate)
+                        || mandate.holds.suspended
+                        || mandate.holds.unleased =>
                 {
                     continue;
                 }
-                Stage::Idle => mandate.next_try.max(mandate.twin_until),
-                Stage::Reserving(_) => mandate.asked.unwrap_or(now) + self.patience,
-                Stage::Committing(_) | Stage::Closing(_) => mandate.next_send,
+                Stage::Idle => mandate.search.next_try.max(mandate.holds.twin_until),
+                Stage::Reserving(_) => mandate.search.asked.unwrap_or(now) + self.patience,
+                Stage::Committing(_) | Stage::Closing(_) => mandate.placed.next_send,
                 Stage::Held(_) if mandate.is_outdated() => {
-                    mandate.next_try.max(now + Micros::from_millis(50))
+                    mandate.search.next_try.max(now + Micros::from_millis(50))
                 }
                 Stage::Held(_) => continue,
             };

@@ -12,8 +12,9 @@ use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::constraints::{Wanted, cost_of, power_of};
 use super::placing::weighing;
-use super::replace::{OUTDATED, Told};
-use super::{Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX, Mandate};
+use super::replace::Told;
+use super::state::{Change, Holds, Talk};
+use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
 use crate::attempt::Stage;
 use crate::together::together;
 use crate::usual::Usual;
@@ -107,10 +108,11 @@ impl Lead {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence);
         self.record(offer.into_record(), out);
         self.inherit_left(&replica, out);
+        self.await_first_time(now, &replica, out);
         if refusal.is_some() {
             self.hand_back(&replica, refusal, out);
         } else if let Some(taken) = self.mandates.get_mut(&replica) {
-            (taken.next_try, taken.wanted_at) = (now, now);
+            (taken.search.next_try, taken.talk.wanted_at) = (now, now);
         }
     }
 
@@ -123,16 +125,21 @@ impl Lead {
         // A permission for a copy that is gone says nothing about the present one.
         let present = known.present().map(|p| p.token);
         let replace = if offer.allowed.1 == present { offer.allowed.0 } else { Replace::Keep };
-        let serves = known.outgoing.is_some() || matches!(known.stage, Stage::Held(_) | Stage::Committing(_));
-        let changes = offer.spec.generation > known.spec.generation && !(serves && replace == Replace::Keep);
+        let serves =
+            known.change.outgoing.is_some() || matches!(known.stage, Stage::Held(_) | Stage::Committing(_));
+        let stands_in = known.search.cause.keeps_its_version()
+            && !known.search.told_unplaceable
+            && known.holds.finished.is_none();
+        let waits = (serves || stands_in) && replace == Replace::Keep;
+        let changes = offer.spec.generation > known.spec.generation && !waits;
         // A reservation for an older specification goes first, or it would count against the uplink that this one asks for.
         if changes && matches!(known.stage, Stage::Reserving(_)) {
             known.stage.close();
         }
         let offer = Offer { rules: self.granted(&replica, offer.rules), ..offer };
         let Some(known) = self.mandates.get_mut(&replica) else { return };
-        known.newest = known.newest.max(offer.spec.generation);
-        known.wanted_at = now;
+        known.talk.newest = known.talk.newest.max(offer.spec.generation);
+        known.talk.wanted_at = now;
         // It keeps the epoch of its tokens, whoever speaks for it by now.
         let offer = Offer { epoch: known.epoch, ..offer };
         if changes {
@@ -140,22 +147,15 @@ impl Lead {
             self.note_policy(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
             if let Some(changed) = self.mandates.get_mut(&replica) {
-                let renewed = Mandate {
-                    spec: changed.spec.clone(),
-                    node_selector: changed.node_selector.clone(),
-                    context: changed.context.clone(),
-                    rules: changed.rules.clone(),
-                    left: changed.left.clone(),
-                    unleased: changed.unleased,
-                    cause: OUTDATED,
-                    accepted: false,
-                    next_try: now,
-                    refused: Default::default(),
-                    replace,
-                    ..kept
-                };
-                *changed = renewed;
+                // The record has brought the order; everything else goes on.
+                (changed.stage, changed.placed, changed.search) = (kept.stage, kept.placed, kept.search);
+                changed.change = Change { replace, ..kept.change };
+                changed.holds = Holds { unleased: changed.holds.unleased, finished: None, ..kept.holds };
+                changed.talk = Talk { accepted: false, ..kept.talk };
+                (changed.search.cause, changed.search.next_try) = (Cause::Outdated, now);
+                changed.search.refused.clear();
             }
+            self.await_first_time(now, &replica, out);
             self.close_if_unwanted(now, &replica, out);
             return;
         }
@@ -173,12 +173,13 @@ impl Lead {
         if m.recalled {
             return;
         }
-        let told = match (m.stage, m.told.clone()) {
+        let told = match (m.stage, m.told_at_rest().or_else(|| m.talk.told.clone())) {
+            (Stage::Idle | Stage::Closing(_), Some(told)) if m.holds.finished.is_some() => told,
             (Stage::Held(p), _) => Told {
                 token: p.token,
                 node: self.name_of(p.node),
-                generation: m.placed_generation,
-                run: m.run,
+                generation: m.placed.generation,
+                run: m.placed.run,
                 leaving: self.leaving_of(now, replica),
             },
             // Whether it is still there is being asked.
@@ -202,8 +203,8 @@ impl Lead {
         self.said += 1;
         self.send(home, message, out);
         if let Some(m) = self.mandates.get_mut(replica) {
-            m.accepted |= matches!(m.stage, Stage::Held(_)) && !m.is_outdated();
-            m.told = Some(told);
+            m.talk.accepted |= matches!(m.stage, Stage::Held(_)) && !m.is_outdated();
+            m.talk.told = Some(told);
         }
     }
 
@@ -284,20 +285,20 @@ impl Lead {
         if !m.recalled {
             if m.is_outdated() && matches!(m.stage, Stage::Reserving(_)) {
                 m.stage.close();
-                m.next_try = now;
+                m.search.next_try = now;
             }
             return;
         }
         if !m.stage.may_run()
-            && let Some(outgoing) = m.outgoing.take()
+            && let Some(outgoing) = m.change.outgoing.take()
         {
             // It was to serve until its successor was ready; now it only has to end.
             m.stage.close();
             m.stage.adopt(outgoing.placement);
         }
         if m.stage.close() {
-            m.next_send = now;
-        } else if self.ready && !m.unleased && now >= m.twin_until {
+            m.placed.next_send = now;
+        } else if self.ready && !m.holds.unleased && now >= m.holds.twin_until {
             self.hand_back(replica, None, out);
         }
     }

@@ -13,13 +13,12 @@ use codeco_protocol::token::{Attempt, Token};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::answers::SILENT;
 use super::constraints::{Occupant, Occupants, Wanted, cost_of, labels_asked_for, power_of};
 use super::contact::Standing;
 use super::preempt::Kept;
-use super::replace::{DRAINED, GAVE_WAY, OUTDATED, PLACED, is_available};
+use super::replace::is_available;
 use super::rooms::Rooms;
-use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member, NEW};
+use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::advice;
 use crate::attempt::{Placement, Stage};
 use crate::decision::{Decision, Level, intents_told};
@@ -43,6 +42,7 @@ impl Mandate {
         Wanted {
             once: self.spec.partition == PartitionPolicy::Fence,
             generation: Some(self.spec.generation),
+            ports: Some(&self.ports),
             ..Wanted::new(replica, &self.context, rules, selector, resources, refused)
         }
     }
@@ -55,9 +55,10 @@ impl Lead {
         // Where there is not room for all, those of a higher class come first; those that labels bind to nodes before
         // those that may follow them.
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
-            .filter(|(_, m)| m.next_try.max(m.twin_until) <= now)
+            .filter(|(_, m)| m.search.next_try.max(m.holds.twin_until) <= now)
             .filter(|(_, m)| m.recalled || self.standing(now, m) == Standing::Allowed)
-            .filter(|(_, m)| self.may_move(m) && !m.unleased)
+            .filter(|(_, m)| self.may_move(m) && !m.holds.unleased)
+            .filter(|(_, m)| m.recalled || m.holds.finished.is_none())
             .map(|(replica, m)| {
                 (Reverse(m.context.demands.priority), m.node_selector.is_empty(), replica.clone())
             })
@@ -89,10 +90,10 @@ impl Lead {
     /// Whether as many copies as may be are being moved away from lost nodes already.
     fn waits_for_its_turn(&mut self, now: BootTime, replica: &ReplicaId) -> bool {
         let per_second = self.config.moves_per_second;
-        let Some(m) = self.mandates.get_mut(replica).filter(|m| m.adrift) else { return false };
+        let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.adrift) else { return false };
         let waits = !self.moves.step_within(now, per_second);
         if waits {
-            m.next_try = now + Micros(Micros::from_secs(1).0 / per_second.max(2));
+            m.search.next_try = now + Micros(Micros::from_secs(1).0 / per_second.max(2));
         }
         waits
     }
@@ -108,7 +109,7 @@ impl Lead {
     ) -> Option<()> {
         let m = self.mandates.get(replica)?;
         if self.rival_is_placed(replica, m) {
-            self.mandates.get_mut(replica)?.next_try = now + RETRY;
+            self.mandates.get_mut(replica)?.search.next_try = now + RETRY;
             return None;
         }
         let refused = m.avoids(kept);
@@ -123,7 +124,7 @@ impl Lead {
                 let foreseen = self.foreseen.node(now, m.home.owner, replica);
                 let chosen =
                     foreseen.and_then(|(node, most)| can_have(node).filter(|c| advice::without(c) <= most));
-                m.returns_to.and_then(can_have).or(chosen).or_else(|| ranking.best())
+                m.search.returns_to.and_then(can_have).or(chosen).or_else(|| ranking.best())
             }
         };
         let chosen = chosen.map(|best| (best.id, best.name.clone()));
@@ -145,13 +146,13 @@ impl Lead {
         let overbooked = if cfg!(debug_assertions) { self.overbooked_links().len() } else { 0 };
         let m = self.mandates.get_mut(replica)?;
         m.stage.reserve(Placement { token, node, incarnation });
-        m.placed_generation = m.spec.generation;
-        m.placed_fenced = m.spec.partition == PartitionPolicy::Fence;
-        m.placed_resources = m.spec.resources.clone();
-        m.placed_channels = m.context.channels.clone();
-        m.run = RunPhase::Waiting;
-        m.replace = Replace::Keep;
-        m.asked = None;
+        m.placed.generation = m.spec.generation;
+        m.placed.fenced = m.spec.partition == PartitionPolicy::Fence;
+        m.placed.resources = m.spec.resources.clone();
+        m.placed.channels = m.context.channels.clone();
+        m.placed.run = RunPhase::Waiting;
+        m.change.replace = Replace::Keep;
+        m.search.asked = None;
         let order = ControlMessage::Reserve {
             incarnation,
             replica: replica.clone(),
@@ -163,51 +164,6 @@ impl Lead {
         self.send(node, order, out);
         debug_assert!(self.overbooked_links().len() <= overbooked, "I7: no link is promised twice");
         Some(())
-    }
-
-    fn cannot_place(
-        &mut self,
-        now: BootTime,
-        replica: &ReplicaId,
-        ranking: Ranking,
-        out: &mut Vec<LeadOutput>,
-    ) {
-        if self.keep_outgoing(now, replica, out) {
-            return;
-        }
-        let keeps_copies = self.leaves_autonomous_copies(replica);
-        let hand_back_after = self.config.hand_back_after;
-        let Some(m) = self.mandates.get_mut(replica) else { return };
-        m.next_try = now + RETRY;
-        let since = *m.idle_since.get_or_insert(now);
-        // Those that only lack room may have it in a moment: better there than again where it was rejected.
-        let rejected_by = m.last.map(|p| p.node).filter(|_| m.rejections == 1);
-        let is_full = |c: &score::Candidate| {
-            Some(c.id) != rejected_by && matches!(c.obstacle, Some(Obstacle::Short(_) | Obstacle::Refused))
-        };
-        let waits = now.since(since).0 < hand_back_after.0 / 2 && ranking.candidates.iter().any(is_full);
-        m.refused.retain(|node| waits && Some(*node) == rejected_by);
-        let fresh = !m.accepted && m.cause == NEW;
-        if m.cause == SILENT {
-            // That was no refusal: those that did not answer are asked once more.
-            m.cause = NEW;
-        }
-        // A home that does not ask for it cannot give it to another cluster either: it waits for its node here.
-        let is_wanted = now.since(m.wanted_at) < hand_back_after;
-        let has_waited = m.cause == GAVE_WAY || now.since(since) >= hand_back_after;
-        let goes_back = fresh || (is_wanted && has_waited && !keeps_copies);
-        let is_told = std::mem::replace(&mut m.told_unplaceable, true);
-        if is_told && !goes_back {
-            return;
-        }
-        let reason = ranking.reasons();
-        if !is_told {
-            out.push(LeadOutput::Decided(Box::new(self.decision(replica, ranking, None, None))));
-            out.push(LeadOutput::Note(LeadNote::Unplaceable(replica.clone(), reason.clone())));
-        }
-        if goes_back {
-            self.hand_back(replica, Some(reason), out);
-        }
     }
 
     pub(super) fn decision(
@@ -346,10 +302,10 @@ impl Lead {
         if !m.stage.reserved(token) {
             return;
         }
-        m.next_send = now + resend;
-        m.last = Some(p);
+        m.placed.next_send = now + resend;
+        m.search.last = Some(p);
         if is_news {
-            let took = m.asked.map_or(Micros(0), |asked| now.since(asked));
+            let took = m.search.asked.map_or(Micros(0), |asked| now.since(asked));
             self.answered_after(took);
         }
         self.hand_over(replica, token, out);
@@ -376,16 +332,16 @@ impl Lead {
         if m.stage.placement().is_none_or(|p| p.node != from) || !m.stage.committed(token) {
             return;
         }
-        let again = m.accepted && m.idle_since.is_none() && m.cause == PLACED;
-        if m.rejections == 0 {
-            m.refused.clear();
-            m.idle_since = None;
+        let again = m.talk.accepted && m.search.idle_since.is_none() && m.search.cause == Cause::Placed;
+        if m.search.rejections == 0 {
+            m.search.refused.clear();
+            m.search.idle_since = None;
         }
-        m.told_unplaceable = false;
-        m.adrift = false;
-        m.returns_to = None;
-        m.destination = None;
-        m.cause = PLACED;
+        m.search.told_unplaceable = false;
+        m.holds.adrift = false;
+        m.search.returns_to = None;
+        m.search.destination = None;
+        m.search.cause = Cause::Placed;
         if !again {
             out.push(LeadOutput::Note(LeadNote::Placed(replica.clone(), name, token)));
             self.tell_home(now, replica, out);
@@ -409,8 +365,8 @@ impl Lead {
             self.mandates.get(replica).filter(|m| m.stage.placement().is_some_and(|p| p.token == token));
         let restarted = matches!(reason, ClosedReason::Stopped | ClosedReason::AlreadyClosed)
             && held.is_some_and(|m| {
-                m.returns_to == Some(from)
-                    || (matches!(m.stage, Stage::Held(_)) && m.run == RunPhase::Waiting)
+                m.search.returns_to == Some(from)
+                    || (matches!(m.stage, Stage::Held(_)) && m.placed.run == RunPhase::Waiting)
             });
         let refused_with = self.members.get(&from).is_some_and(|member| member.refused_with.is_some());
         let free = (refused_with || restarted || matches!(reason, ClosedReason::NoRoom(_)))
@@ -423,7 +379,7 @@ impl Lead {
         }
         if self.owed.get(&from).and_then(|list| list.get(replica)) == Some(&token) {
             let moved = self.mandates.get(replica).filter(|m| m.has_moved_away(token));
-            if let Some(class) = moved.map(|m| m.makes_room_for) {
+            if let Some(class) = moved.map(|m| m.change.makes_room_for) {
                 self.has_made_room(now, from, class);
             }
             self.record(LeadRecord::Settled { node: from, replica: replica.clone() }, out);
@@ -432,21 +388,21 @@ impl Lead {
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
         let rejected = matches!(reason, ClosedReason::Rejected(_));
         if rejected || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_)) {
-            m.refused.insert(p.node);
+            m.search.refused.insert(p.node);
         }
-        m.returns_to = restarted.then_some(from);
-        let cause = match (m.cause, rejected) {
-            _ if restarted => "node restarted",
-            (_, true) => "rejected by its node",
-            (NEW | SILENT, _) => m.cause,
-            _ => "node refused",
+        m.search.returns_to = restarted.then_some(from);
+        let cause = match m.search.cause {
+            _ if restarted => Cause::NodeRestarted,
+            _ if rejected => Cause::Rejected,
+            cause if cause.is_new() => cause,
+            _ => Cause::NodeRefused,
         };
         self.attempt_ended(now, replica, token, cause, out);
         if let Some(m) = self.mandates.get_mut(replica).filter(|_| rejected) {
             // The first time at once: one node says nothing of the next.
-            let doublings = m.rejections.min(REJECTED_RETRY_DOUBLINGS_MAX);
-            m.next_try = now + Micros(((1 << doublings) - 1) * RETRY.0);
-            m.rejections += 1;
+            let doublings = m.search.rejections.min(REJECTED_RETRY_DOUBLINGS_MAX);
+            m.search.next_try = now + Micros(((1 << doublings) - 1) * RETRY.0);
+            m.search.rejections += 1;
         }
     }
 
@@ -456,7 +412,7 @@ impl Lead {
         now: BootTime,
         replica: &ReplicaId,
         token: Token,
-        cause: &'static str,
+        cause: Cause,
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
@@ -470,18 +426,18 @@ impl Lead {
         &mut self,
         now: BootTime,
         replica: &ReplicaId,
-        cause: &'static str,
+        cause: Cause,
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
         if m.stage.may_run() {
             return;
         }
-        m.run = RunPhase::Waiting;
-        m.next_try = now;
-        let left = m.gives_way.take().and(m.last).map(|p| (p.node, m.makes_room_for));
-        if ![OUTDATED, DRAINED, GAVE_WAY].contains(&m.cause) {
-            m.cause = cause;
+        m.placed.run = RunPhase::Waiting;
+        m.search.next_try = now;
+        let left = m.change.gives_way.take().and(m.search.last).map(|p| (p.node, m.change.makes_room_for));
+        if !m.search.cause.outlasts_the_end() {
+            m.search.cause = cause;
         }
         if let Some((node, class)) = left {
             self.has_made_room(now, node, class);
@@ -502,11 +458,11 @@ impl Lead {
             && m.stage.placement().is_some_and(|p| p.node == from && p.token == token)
             && m.hear_run(now, run, told)
             && is_available(run)
-            && m.rejections > 0
+            && m.search.rejections > 0
         {
-            m.rejections = 0;
-            m.idle_since = None;
-            m.refused.clear();
+            m.search.rejections = 0;
+            m.search.idle_since = None;
+            m.search.refused.clear();
         }
         let Some(member) = self.members.get_mut(&from).filter(|member| !told.is_before(member.told)) else {
             return;

@@ -15,9 +15,8 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros, MilliCpu};
 
 use super::placing::weighing;
-use super::replace::GAVE_WAY;
 use super::unmet::Wish;
-use super::{Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
+use super::{Cause, Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
 use crate::attempt::Stage;
 use crate::score::{self, Site};
 
@@ -95,7 +94,8 @@ impl Lead {
                 continue;
             };
             // What its home has allowed before was for something else.
-            (m.gives_way, m.makes_room_for, m.replace) = (Some(now + GIVES_WAY), *class, Replace::Keep);
+            (m.change.gives_way, m.change.makes_room_for, m.change.replace) =
+                (Some(now + GIVES_WAY), *class, Replace::Keep);
             let node = self.name_of(p.node);
             out.push(LeadOutput::Note(LeadNote::Preempted(replica.clone(), node, in_favour_of.clone())));
         }
@@ -104,10 +104,10 @@ impl Lead {
     /// Whose room nobody has taken in time stays. What room was made is kept at least until all have left that are to leave the
     /// same node.
     pub(super) fn keep_the_unneeded(&mut self, now: BootTime) {
-        let is_over = |m: &Mandate| m.gives_way.is_some_and(|until| now >= until);
+        let is_over = |m: &Mandate| m.change.gives_way.is_some_and(|until| now >= until);
         self.mandates.each_awake(|_, m| {
             if is_over(m) && !matches!(m.stage, Stage::Closing(_)) {
-                m.gives_way = None;
+                m.change.gives_way = None;
             }
         });
         let left: BTreeSet<NodeId> = self.nodes_vacated(now).collect();
@@ -130,10 +130,12 @@ impl Lead {
     /// Whether all that are to give way on a node may stop: fewer would stop for nothing. Who moves elsewhere may have to stay.
     pub(super) fn all_may_give_way(&self, now: BootTime, node: NodeId) -> bool {
         let awake = || self.mandates.awake().map(|(_, m)| m);
-        let there =
-            |m: &&Mandate| m.gives_way.is_some() && m.stage.placement().is_some_and(|p| p.node == node);
-        let may = |m: &Mandate| m.replace == Replace::StopFirst || matches!(m.stage, Stage::Closing(_));
-        let moves = |m: &Mandate| m.outgoing.is_some() && m.vacates(now) == Some(node);
+        let there = |m: &&Mandate| {
+            m.change.gives_way.is_some() && m.stage.placement().is_some_and(|p| p.node == node)
+        };
+        let may =
+            |m: &Mandate| m.change.replace == Replace::StopFirst || matches!(m.stage, Stage::Closing(_));
+        let moves = |m: &Mandate| m.change.outgoing.is_some() && m.vacates(now) == Some(node);
         awake().filter(there).all(may) && !awake().any(moves)
     }
 
@@ -148,8 +150,8 @@ impl Lead {
         let mut kept: BTreeMap<NodeId, Priority> = made.map(|(node, (class, _))| (*node, *class)).collect();
         for m in self.mandates.awake().map(|(_, m)| m) {
             if let Some(node) = m.vacates(now) {
-                let class = kept.entry(node).or_insert(m.makes_room_for);
-                *class = m.makes_room_for.max(*class);
+                let class = kept.entry(node).or_insert(m.change.makes_room_for);
+                *class = m.change.makes_room_for.max(*class);
             }
         }
         Kept(kept)
@@ -188,7 +190,7 @@ impl Lead {
                 all.entry(p.node).or_default().push((replica, m, p.token));
             }
         }
-        let size = |m: &Mandate| (m.placed_resources.cpu, m.placed_resources.memory);
+        let size = |m: &Mandate| (m.placed.resources.cpu, m.placed.resources.memory);
         all.values_mut().for_each(|there| there.sort_by_key(|(_, m, _)| (m.class(), Reverse(size(m)))));
         all
     }
@@ -208,31 +210,31 @@ impl Mandate {
 
     fn may_give_way(&self) -> bool {
         matches!(self.stage, Stage::Held(_))
-            && self.outgoing.is_none()
-            && self.gives_way.is_none()
+            && self.change.outgoing.is_none()
+            && self.change.gives_way.is_none()
             // What has finished would be done again.
-            && self.run != RunPhase::Finished
-            && !(self.recalled || self.suspended)
+            && self.placed.run != RunPhase::Finished
+            && !(self.recalled || self.holds.suspended)
     }
 
     /// The node that it is to leave for somebody else.
     fn vacates(&self, now: BootTime) -> Option<NodeId> {
-        let moves = self.outgoing.as_ref().filter(|of| of.gives_way.is_some_and(|until| now < until));
-        let here = || self.stage.placement().filter(|_| self.gives_way.is_some());
+        let moves = self.change.outgoing.as_ref().filter(|of| of.gives_way.is_some_and(|until| now < until));
+        let here = || self.stage.placement().filter(|_| self.change.gives_way.is_some());
         moves.map(|of| of.placement).or_else(here).map(|p| p.node)
     }
 
     /// Whether `token` is a copy that was to give way, and has served until another one did elsewhere.
     pub(super) fn has_moved_away(&self, token: Token) -> bool {
-        self.outgoing.as_ref().is_some_and(|of| of.placement.token == token && of.gives_way.is_some())
+        self.change.outgoing.as_ref().is_some_and(|of| of.placement.token == token && of.gives_way.is_some())
     }
 
     /// The nodes that it shall not get: they have refused it, or are meant for others. Its own room is its own, unless it was to
     /// give way: one that is stopped for an update comes back.
     pub(super) fn avoids(&self, kept: &Kept) -> BTreeSet<NodeId> {
-        let own = self.last.map(|p| p.node).filter(|_| self.cause != GAVE_WAY);
+        let own = self.search.last.map(|p| p.node).filter(|_| self.search.cause != Cause::GaveWay);
         let of_others = kept.from(self.class()).filter(|node| Some(*node) != own);
-        self.refused.iter().copied().chain(of_others).collect()
+        self.search.refused.iter().copied().chain(of_others).collect()
     }
 }
 
@@ -253,14 +255,14 @@ fn fewest<'a>(
         if copies.iter().any(of_service) {
             continue;
         }
-        free = free.plus(&copy.1.placed_resources);
+        free = free.plus(&copy.1.placed.resources);
         copies.push(*copy);
     }
     if !wanted.fits_in(&free) {
         return None;
     }
     for at in (0..copies.len()).rev() {
-        let without = free.minus(&copies[at].1.placed_resources);
+        let without = free.minus(&copies[at].1.placed.resources);
         if wanted.fits_in(&without) {
             free = without;
             copies.remove(at);
@@ -270,6 +272,6 @@ fn fewest<'a>(
 }
 
 fn harm(copies: &[Copy<'_>]) -> Harm {
-    let cpu = copies.iter().map(|(_, m, _)| m.placed_resources.cpu.0).sum();
+    let cpu = copies.iter().map(|(_, m, _)| m.placed.resources.cpu.0).sum();
     (copies.iter().map(|(_, m, _)| m.class()).max(), copies.len(), MilliCpu(cpu))
 }

@@ -147,7 +147,6 @@ impl Lead {
                     node_selector.clone(),
                     context.clone(),
                     rules.clone(),
-                    BootTime(0),
                 );
                 // A newer specification of a mandate that is wanted back, heard late, does not undo the recall.
                 fresh.recalled = self.mandates.get(replica).is_some_and(|known| {
@@ -157,7 +156,10 @@ impl Lead {
                     && (known.epoch, known.mandate) == (*epoch, *mandate)
                 {
                     fresh.home = known.home;
-                    (fresh.unconfirmed, fresh.unleased) = (known.unconfirmed, known.unleased);
+                    fresh.holds.finished =
+                        known.holds.finished.filter(|_| known.spec.generation == spec.generation);
+                    (fresh.holds.unconfirmed, fresh.holds.unleased) =
+                        (known.holds.unconfirmed, known.holds.unleased);
                     // What its home learns later was left before the copies there were since.
                     let told = fresh.left.take().map(Left::outlived);
                     fresh.left = known.left.clone().or(told);
@@ -195,8 +197,8 @@ impl Lead {
                 if let Some(list) = self.owed.get_mut(node) {
                     let settled = list.remove(replica);
                     if let Some(mandate) = self.mandates.get_mut(replica) {
-                        mandate.outgoing =
-                            mandate.outgoing.take().filter(|o| Some(o.placement.token) != settled);
+                        mandate.change.outgoing =
+                            mandate.change.outgoing.take().filter(|o| Some(o.placement.token) != settled);
                     }
                     if list.is_empty() {
                         self.owed.remove(node);
@@ -216,7 +218,8 @@ impl Lead {
                     self.waits_no_more(replica);
                 }
                 self.mandates.each_awake(|_, mandate| {
-                    mandate.outgoing = mandate.outgoing.take().filter(|out| out.placement.node != *node);
+                    mandate.change.outgoing =
+                        mandate.change.outgoing.take().filter(|out| out.placement.node != *node);
                 });
             }
             LeadRecord::Amended { replica, context, rules } => {
@@ -243,9 +246,9 @@ impl Lead {
         if !self.owed.values().any(|list| list.contains_key(replica))
             && let Some(mandate) = self.mandates.get_mut(replica)
             // A debt from a predecessor may be older than a copy on a node that has yet to report.
-            && (mandate.last.is_some() || self.takeover.all_reported())
+            && (mandate.search.last.is_some() || self.takeover.all_reported())
         {
-            mandate.adrift = false;
+            mandate.holds.adrift = false;
         }
     }
 

@@ -17,15 +17,10 @@ use codeco_protocol::workload::ChannelSpec;
 use super::constraints::Wanted;
 use super::placing::RETRY;
 use super::transfer::PATIENCE;
-use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
+use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::attempt::{Placement, Stage};
 use crate::score;
 
-/// Why a copy was stopped, or is replaced.
-pub(super) const OUTDATED: &str = "specification changed";
-pub(super) const DRAINED: &str = "node drained";
-pub(super) const GAVE_WAY: &str = "gave way to a higher class";
-pub(super) const PLACED: &str = "placed";
 /// Most copies of one service that a lead moves by overlap at the same time because their nodes are being drained.
 const MOVES_PER_SERVICE_MAX: usize = 1;
 /// How long a copy that served is taken to do so, while its agent, started again, has yet to hear of its runtime.
@@ -82,7 +77,9 @@ impl Lead {
             .mandates
             .awake()
             .filter(|(_, m)| {
-                !m.recalled && m.next_try <= now && matches!(m.stage, Stage::Held(_) | Stage::Committing(_))
+                !m.recalled
+                    && m.search.next_try <= now
+                    && matches!(m.stage, Stage::Held(_) | Stage::Committing(_))
             })
             .filter(|(_, m)| m.is_outdated() || m.leaves(&draining))
             .map(|(replica, _)| replica.clone())
@@ -92,7 +89,7 @@ impl Lead {
             let Some(m) = self.mandates.get(&replica) else { continue };
             let awaits = |p: Placement| planned.contains(&p.token) || self.awaits_plan(now, p.node);
             let awaits_plan = m.stage.placement().is_some_and(awaits);
-            let leaves = m.run == RunPhase::Leaving || (self.leaving(&replica) && !awaits_plan);
+            let leaves = m.placed.run == RunPhase::Leaving || (self.leaving(&replica) && !awaits_plan);
             if m.is_outdated() || leaves {
                 self.replace(now, &replica, out);
             }
@@ -103,20 +100,20 @@ impl Lead {
         let step = self.step(now, replica);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let outdated = m.is_outdated();
-        let cause = match m.gives_way {
-            _ if outdated => OUTDATED,
-            Some(_) => GAVE_WAY,
-            None => DRAINED,
+        let cause = match m.change.gives_way {
+            _ if outdated => Cause::Outdated,
+            Some(_) => Cause::GaveWay,
+            None => Cause::Drained,
         };
         match step {
             Step::Wait => {
-                m.refused.clear();
-                m.next_try = now + RETRY;
+                m.search.refused.clear();
+                m.search.next_try = now + RETRY;
             }
             Step::StopFirst => {
-                m.cause = cause;
+                m.search.cause = cause;
                 if m.stage.close() {
-                    m.next_send = now;
+                    m.placed.next_send = now;
                 }
             }
             Step::Overlap(p) => self.overlap(now, replica, p, cause, out),
@@ -129,26 +126,26 @@ impl Lead {
         now: BootTime,
         replica: &ReplicaId,
         p: Placement,
-        cause: &'static str,
+        cause: Cause,
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
-        let generation = m.placed_generation;
-        m.cause = cause;
+        let generation = m.placed.generation;
+        m.search.cause = cause;
         m.stage = Stage::Idle;
-        m.run = RunPhase::Waiting;
-        m.next_try = now;
-        m.destination = None;
-        m.outgoing = Some(Outgoing {
+        m.placed.run = RunPhase::Waiting;
+        m.search.next_try = now;
+        m.search.destination = None;
+        m.change.outgoing = Some(Outgoing {
             placement: p,
             generation,
-            resources: m.placed_resources.clone(),
-            channels: m.placed_channels.clone(),
+            resources: m.placed.resources.clone(),
+            channels: m.placed.channels.clone(),
             next_close: now,
             since: now,
             until: None,
             gain: None,
-            gives_way: m.gives_way.take(),
+            gives_way: m.change.gives_way.take(),
         });
         let (node, replica, token) = (p.node, replica.clone(), p.token);
         out.push(LeadOutput::Note(LeadNote::Overlaps(replica.clone(), self.name_of(node), token)));
@@ -158,30 +155,34 @@ impl Lead {
     fn step(&self, now: BootTime, replica: &ReplicaId) -> Step {
         let Some(m) = self.mandates.get(replica) else { return Step::Wait };
         let Some(p) = m.stage.placement() else { return Step::Wait };
-        if m.run == RunPhase::Leaving {
+        if m.holds.finished.is_some() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
+            // Nothing is lost with it, and no other copy is to run beside it.
+            return Step::StopFirst;
+        }
+        if m.placed.run == RunPhase::Leaving {
             // Its end is not ours to put off: the next one starts beside it, where it may and fits.
-            let may = m.may_overlap() && m.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
+            let may = m.may_overlap() && m.change.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
             let goes = may && self.fits_elsewhere(now, replica, p.node, true);
             return if goes { Step::Overlap(p) } else { Step::Wait };
         }
-        let serves = is_available(m.run);
+        let serves = is_available(m.placed.run);
         let outdated = m.is_outdated();
         if serves && matches!(m.stage, Stage::Committing(_)) {
             // It served when last heard of; whether it is still there is being asked.
             return Step::Wait;
         }
-        if serves && m.unleased && !self.may_have_a_copy(replica).is_empty() {
+        if serves && m.holds.unleased && !self.may_have_a_copy(replica).is_empty() {
             // The next copy would have to wait for those nodes.
             return Step::Wait;
         }
-        if m.outgoing.is_some() {
+        if m.change.outgoing.is_some() {
             // The copy in `stage` is itself a replacement. Until it is ready the older one serves, so this one may go;
             // once it is, the older one goes first.
             return if serves || !outdated { Step::Wait } else { Step::StopFirst };
         }
         if outdated && !serves {
             // An agent that has just started again does not know yet whether what it runs serves: unknown is not absent.
-            let unknown = now < m.doubt_until && m.replace != Replace::StopFirst;
+            let unknown = now < m.placed.doubt_until && m.change.replace != Replace::StopFirst;
             return if unknown { Step::Wait } else { Step::StopFirst };
         }
         let elsewhere = self.fits_elsewhere(now, replica, p.node, false);
@@ -198,14 +199,14 @@ impl Lead {
         // What serves stops only where there will be room for the next one, or for somebody of a higher class.
         let here = outdated && self.fits_in_its_place(now, replica, p);
         let may_end =
-            here || if m.gives_way.is_some() { self.all_may_give_way(now, p.node) } else { elsewhere };
-        if m.replace == Replace::StopFirst && may_end { Step::StopFirst } else { Step::Wait }
+            here || if m.change.gives_way.is_some() { self.all_may_give_way(now, p.node) } else { elsewhere };
+        if m.change.replace == Replace::StopFirst && may_end { Step::StopFirst } else { Step::Wait }
     }
 
     /// How many other copies of its service are being replaced by overlap. One whose next copy has not served for long
     /// may never do so: the others do not wait for it.
     fn moves_of(&self, now: BootTime, replica: &ReplicaId) -> usize {
-        let moves = |m: &Mandate| m.outgoing.as_ref().is_some_and(|o| now.since(o.since) < PATIENCE);
+        let moves = |m: &Mandate| m.change.outgoing.as_ref().is_some_and(|o| now.since(o.since) < PATIENCE);
         let of_app = self.mandates.of_app(replica.app);
         of_app.filter(|(id, m)| id.service == replica.service && moves(m)).count()
     }
@@ -224,7 +225,7 @@ impl Lead {
         let mut sites = self.sites(now, &m.wanted(replica, &Default::default()));
         sites.retain(|site| site.id == p.node);
         for site in &mut sites {
-            site.free = site.free.plus(&m.placed_resources);
+            site.free = site.free.plus(&m.placed.resources);
         }
         score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
     }
@@ -235,7 +236,11 @@ impl Lead {
 
     /// Whether the node of a replica's copy is being drained, or the copy alone is ended there, or is to give way.
     pub(super) fn leaving(&self, replica: &ReplicaId) -> bool {
-        if self.mandates.get(replica).is_some_and(|m| m.run == RunPhase::Leaving || m.gives_way.is_some()) {
+        if self
+            .mandates
+            .get(replica)
+            .is_some_and(|m| m.placed.run == RunPhase::Leaving || m.change.gives_way.is_some())
+        {
             return true;
         }
         let node = self.mandates.get(replica).and_then(|m| m.stage.placement()).map(|p| p.node);
@@ -248,7 +253,7 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return Leaving::No };
         let Some(p) = m.stage.placement() else { return Leaving::No };
         let (drained, outdated) = (self.leaving(replica), m.is_outdated());
-        if !drained && !outdated {
+        if (!drained && !outdated) || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
             return Leaving::No;
         }
         let here = !drained && self.fits_in_its_place(now, replica, p);
@@ -267,25 +272,25 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) -> bool {
         let Some(m) = self.mandates.get_mut(replica) else { return false };
-        let Some(outgoing) = m.outgoing.clone().filter(|_| !m.stage.may_run()) else { return false };
+        let Some(outgoing) = m.change.outgoing.clone().filter(|_| !m.stage.may_run()) else { return false };
         if !m.stage.adopt(outgoing.placement) {
             return false;
         }
-        m.outgoing = None;
-        m.gives_way = outgoing.gives_way.filter(|until| now < *until);
-        m.last = Some(outgoing.placement);
-        m.cause = PLACED;
-        m.destination = None;
-        m.adrift = false;
-        m.placed_generation = outgoing.generation;
-        m.placed_fenced = false;
-        m.placed_resources = outgoing.resources;
-        m.placed_channels = outgoing.channels;
-        m.idle_since = None;
-        m.refused.clear();
-        m.next_try = now + RETRY;
+        m.change.outgoing = None;
+        m.change.gives_way = outgoing.gives_way.filter(|until| now < *until);
+        m.search.last = Some(outgoing.placement);
+        m.search.cause = Cause::Placed;
+        m.search.destination = None;
+        m.holds.adrift = false;
+        m.placed.generation = outgoing.generation;
+        m.placed.fenced = false;
+        m.placed.resources = outgoing.resources;
+        m.placed.channels = outgoing.channels;
+        m.search.idle_since = None;
+        m.search.refused.clear();
+        m.search.next_try = now + RETRY;
         let Placement { node, token, .. } = outgoing.placement;
-        m.run = self
+        m.placed.run = self
             .members
             .get(&node)
             .and_then(|member| member.held.get(replica))
@@ -300,8 +305,8 @@ impl Lead {
         let resend = self.config.resend;
         let mut orders = Vec::new();
         self.mandates.each_awake(|replica, m| {
-            let Some(outgoing) = &mut m.outgoing else { return };
-            let replaced = matches!(m.stage, Stage::Held(_)) && is_available(m.run);
+            let Some(outgoing) = &mut m.change.outgoing else { return };
+            let replaced = matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run);
             if (replaced || m.recalled) && outgoing.next_close <= now {
                 outgoing.next_close = now + resend;
                 orders.push((replica.clone(), outgoing.placement));
@@ -333,16 +338,16 @@ impl Lead {
     pub(super) fn allow(&mut self, now: BootTime, replica: &ReplicaId, replace: Replace) {
         let leaving = self.leaving(replica);
         let Some(m) = self.mandates.get_mut(replica) else { return };
-        let waits = m.stage == Stage::Idle && m.outgoing.is_some();
+        let waits = m.stage == Stage::Idle && m.change.outgoing.is_some();
         let replace = if leaving || waits || m.is_outdated() { replace } else { Replace::Keep };
-        if std::mem::replace(&mut m.replace, replace) != replace {
-            m.next_try = m.next_try.min(now);
+        if std::mem::replace(&mut m.change.replace, replace) != replace {
+            m.search.next_try = m.search.next_try.min(now);
         }
     }
 
     /// The node that runs the copy which a replica's next one is to replace.
     pub(super) fn to_be_replaced(&self, replica: &ReplicaId) -> Option<NodeId> {
-        self.mandates.get(replica)?.outgoing.as_ref().map(|outgoing| outgoing.placement.node)
+        self.mandates.get(replica)?.change.outgoing.as_ref().map(|outgoing| outgoing.placement.node)
     }
 }
 
@@ -365,38 +370,42 @@ impl Outgoing {
 impl Mandate {
     /// Its node says how the copy there fares. `false` if it has said something else since.
     pub(super) fn hear_run(&mut self, now: BootTime, run: RunPhase, told: messages::Told) -> bool {
-        if told.is_before(self.run_told) {
+        if told.is_before(self.placed.run_told) {
             return false;
         }
-        if is_available(self.run) && !is_available(run) && run != RunPhase::Failed {
-            self.doubt_until = now + DOUBT;
+        if is_available(self.placed.run) && !is_available(run) && run != RunPhase::Failed {
+            self.placed.doubt_until = now + DOUBT;
         }
-        (self.run, self.run_told) = (run, told);
+        (self.placed.run, self.placed.run_told) = (run, told);
         true
     }
 
     /// Where its next copy is to go by a plan. That holds only while the copy there was then serves: without it any node will do.
     pub(super) fn planned_for(&self) -> Option<NodeId> {
-        self.destination.filter(|_| self.outgoing.is_some())
+        self.search.destination.filter(|_| self.change.outgoing.is_some())
     }
 
     /// The copy there is, or is being placed; where neither is, the one that waits for another to replace it.
     pub(super) fn present(&self) -> Option<Placement> {
-        self.stage.placement().or_else(|| self.outgoing.as_ref().map(|outgoing| outgoing.placement))
+        self.stage.placement().or_else(|| self.change.outgoing.as_ref().map(|outgoing| outgoing.placement))
     }
 
     /// Whether its node is among those that are being drained, or the copy alone is ended there, or is to give way.
     fn leaves(&self, draining: &BTreeSet<NodeId>) -> bool {
         let node = self.stage.placement().map(|p| p.node);
-        let alone = self.run == RunPhase::Leaving || self.gives_way.is_some();
+        let alone = self.placed.run == RunPhase::Leaving || self.change.gives_way.is_some();
         alone || node.is_some_and(|node| draining.contains(&node))
     }
 
     fn is_news(&self, draining: &BTreeSet<NodeId>) -> bool {
-        match (self.stage, &self.told) {
+        if let Some(at_rest) = self.told_at_rest() {
+            return self.talk.told.as_ref() != Some(&at_rest);
+        }
+        match (self.stage, &self.talk.told) {
+            (Stage::Closing(_), _) if self.holds.finished.is_some() => false,
             (Stage::Held(p), Some(told)) => {
-                (told.token, told.run, told.generation) != (p.token, self.run, self.placed_generation)
-                    || (told.leaving == Leaving::No && self.leaves(draining))
+                (told.token, told.run, told.generation) != (p.token, self.placed.run, self.placed.generation)
+                    || (told.leaving == Leaving::No && self.leaves(draining) && self.holds.finished.is_none())
                     || (told.leaving != Leaving::No && !self.leaves(draining) && !self.is_outdated())
             }
             (Stage::Held(_), None) => true,
@@ -409,7 +418,7 @@ impl Mandate {
 
     /// Whether the copy there is, or is being placed, is of an older specification.
     pub(super) fn is_outdated(&self) -> bool {
-        self.stage.placement().is_some() && self.placed_generation < self.spec.generation
+        self.stage.placement().is_some() && self.placed.generation < self.spec.generation
     }
 }
 

@@ -7,9 +7,10 @@ use codeco_protocol::ids::{Incarnation, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::{AppContext, HeldBrief, NodeFacts, Replace, RunPhase, Told};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
-use codeco_protocol::units::BootTime;
+use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 
+use super::cause::Cause;
 use super::handover::Left;
 use super::replace;
 use crate::attempt::{Placement, Stage};
@@ -43,7 +44,7 @@ pub struct Member {
     pub(super) next_fence: BootTime,
 }
 
-/// A mandate of this cluster.
+/// A mandate of this cluster: the home's order, the stage of its open attempt, and one part for each concern.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Mandate {
     /// The epoch it was given under: that of the tokens of its copies.
@@ -60,69 +61,104 @@ pub struct Mandate {
     pub context: AppContext,
     /// Further rules for its place.
     pub rules: PlaceRules,
+    /// Ports of its node that it needs for itself.
+    pub(super) ports: BTreeSet<String>,
     /// Its open attempt.
     pub stage: Stage,
     /// The home wants it back.
     pub recalled: bool,
-    /// The phase of its copy, as its node says.
+    /// The checkpoint for its next copy.
+    pub(super) left: Option<Left>,
+    /// The copy in `stage`.
+    pub placed: Placed,
+    pub(super) search: Search,
+    pub(super) change: Change,
+    pub(super) holds: Holds,
+    pub(super) talk: Talk,
+}
+
+/// The copy that a node was given last.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Placed {
+    /// Its generation.
+    pub generation: u64,
+    /// Its phase, as its node says.
     pub run: RunPhase,
     /// The place of `run` among that node's messages.
     pub(super) run_told: Told,
-    /// Generation that the node in `stage` was given.
-    pub placed_generation: u64,
-    /// That copy may run once only, whatever the specification says by now.
-    pub(super) placed_fenced: bool,
-    /// The resources of that copy.
-    pub(super) placed_resources: Resources,
-    /// The channels it was given, which may be reserved on links.
-    pub(super) placed_channels: Vec<ChannelSpec>,
-    /// Generation of the home's latest specification, which need not be allowed yet.
-    pub(super) newest: u64,
-    /// The time of the home's last offer.
-    pub(super) wanted_at: BootTime,
-    pub(super) accepted: bool,
+    /// Until then a copy that served, and of which its node says that it does not yet, may serve after all.
+    pub(super) doubt_until: BootTime,
+    /// It may run once only, whatever the specification says by now.
+    pub(super) fenced: bool,
+    pub(super) resources: Resources,
+    /// Its channels, which may be reserved on links.
+    pub(super) channels: Vec<ChannelSpec>,
+    /// The next repeat of the order that its node has not answered.
+    pub(super) next_send: BootTime,
+}
+
+/// The search for a node.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Search {
+    pub(super) cause: Cause,
+    pub(super) next_try: BootTime,
     pub(super) refused: BTreeSet<NodeId>,
     /// Rejections by nodes that had promised it, since it last served.
     pub(super) rejections: u32,
-    pub(super) cause: &'static str,
-    pub(super) next_try: BootTime,
-    pub(super) next_send: BootTime,
-    /// Since when its node is waited for, if it was asked to reserve.
+    /// The start of the wait for a node that was asked to reserve.
     pub(super) asked: Option<BootTime>,
     pub(super) idle_since: Option<BootTime>,
     pub(super) told_unplaceable: bool,
-    /// Until then a copy that served, and of which its node says that it does not yet, may serve after all.
-    pub(super) doubt_until: BootTime,
+    /// Its node by a plan, which may be its present one.
+    pub(super) destination: Option<NodeId>,
+    /// The node whose restart has ended its copy: the next one goes there if it can, where its files are.
+    pub(super) returns_to: Option<NodeId>,
+    /// The last copy that may have run, as far as this lead knows.
+    pub(super) last: Option<Placement>,
+}
+
+/// The replacement of one copy by the next.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Change {
     /// The home's permission to replace the present copy.
     pub(super) replace: Replace,
     /// The copy that serves until the one in `stage` is ready.
     pub(super) outgoing: Option<replace::Outgoing>,
-    /// Its node by a plan, which may be its present one.
-    pub(super) destination: Option<NodeId>,
     /// Until then it is to give way to a replica of a higher class.
     pub(super) gives_way: Option<BootTime>,
     /// The class of that replica.
     pub(super) makes_room_for: Priority,
-    /// The last report to the home.
-    pub(super) told: Option<replace::Told>,
+}
+
+/// Reasons for which no next copy is placed.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Holds {
     /// It may not run, because its home is silent.
     pub(super) suspended: bool,
     /// Its last copy was left behind on a lost node, or may be on one that has not been heard in this term.
     pub(super) adrift: bool,
     /// An event has said that the brake holds it.
     pub(super) told_held: bool,
-    /// The checkpoint for its next copy.
-    pub(super) left: Option<Left>,
-    /// The last copy that may have run, as far as this lead knows.
-    pub(super) last: Option<Placement>,
     /// See [`super::marks::Doubt::Unconfirmed`].
     pub(super) unconfirmed: bool,
     /// See [`super::marks::Doubt::Unleased`].
     pub(super) unleased: bool,
-    /// The node whose restart has ended its copy: the next one goes there if it can, where its files are.
-    pub(super) returns_to: Option<NodeId>,
     /// No node lists its copy: until then an earlier life of one may still run it.
     pub(super) twin_until: BootTime,
+    /// A job has had nothing to do since then: see `jobs.rs`.
+    pub(super) finished: Option<WallTime>,
+}
+
+/// The exchange with its home.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Talk {
+    /// Generation of the home's latest specification, which need not be allowed yet.
+    pub(super) newest: u64,
+    /// The time of the home's last offer.
+    pub(super) wanted_at: BootTime,
+    pub(super) accepted: bool,
+    /// The last report to the home.
+    pub(super) told: Option<replace::Told>,
 }
 
 /// A mandate that went back to its home.
@@ -163,12 +199,11 @@ impl Mandate {
         node_selector: Vec<(String, String)>,
         context: AppContext,
         rules: PlaceRules,
-        now: BootTime,
     ) -> Self {
         Self {
             left: Left::told(&spec),
-            newest: spec.generation,
-            wanted_at: now,
+            ports: spec.host_ports(),
+            talk: Talk { newest: spec.generation, ..Talk::default() },
             epoch,
             home: epoch,
             mandate,
@@ -178,36 +213,10 @@ impl Mandate {
             rules,
             stage: Stage::Idle,
             recalled: false,
-            run: RunPhase::Waiting,
-            run_told: Default::default(),
-            placed_generation: 0,
-            placed_fenced: false,
-            placed_resources: Default::default(),
-            placed_channels: Vec::new(),
-            accepted: false,
-            refused: BTreeSet::new(),
-            rejections: 0,
-            cause: super::NEW,
-            next_try: now,
-            next_send: now,
-            asked: None,
-            idle_since: None,
-            told_unplaceable: false,
-            doubt_until: now,
-            replace: Default::default(),
-            outgoing: None,
-            destination: None,
-            gives_way: None,
-            makes_room_for: Default::default(),
-            told: None,
-            suspended: false,
-            adrift: false,
-            told_held: false,
-            last: None,
-            unconfirmed: false,
-            unleased: false,
-            returns_to: None,
-            twin_until: BootTime(0),
+            placed: Placed::default(),
+            search: Search::default(),
+            change: Change::default(),
+            holds: Holds::default(),
         }
     }
 }

@@ -63,9 +63,12 @@ impl Lead {
 
     /// Since when no node was lost, if every replica serves.
     fn calm(&self, now: BootTime) -> Option<Micros> {
-        let is_settled =
-            |m: &Mandate| matches!(m.stage, Stage::Held(_)) && is_available(m.run) && m.outgoing.is_none();
-        if self.brake().is_some() || !self.mandates.awake().all(|(_, m)| is_settled(m)) {
+        let is_settled = |m: &Mandate| {
+            matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run) && m.change.outgoing.is_none()
+        };
+        if self.brake().is_some()
+            || !self.mandates.awake().all(|(_, m)| is_settled(m) || m.holds.finished.is_some())
+        {
             return None;
         }
         let lost = self.members.values().filter_map(|member| member.lost_since);
@@ -77,7 +80,7 @@ impl Lead {
         let mut channels: BTreeMap<(AppUid, &str), &ChannelSpec> = BTreeMap::new();
         let refused = BTreeSet::new();
         let held = self.mandates.iter().filter_map(|(replica, m)| match m.stage {
-            Stage::Held(p) => Some((replica, m, p, *nodes.get(&p.node)?)),
+            Stage::Held(p) if m.holds.finished.is_none() => Some((replica, m, p, *nodes.get(&p.node)?)),
             _ => None,
         });
         for (replica, m, p, at) in held {
@@ -90,8 +93,8 @@ impl Lead {
                 token: p.token,
                 group,
                 at,
-                resources: m.placed_resources.clone(),
-                may_move: m.may_transfer() && m.run != RunPhase::Leaving,
+                resources: m.placed.resources.clone(),
+                may_move: m.may_transfer() && m.placed.run != RunPhase::Leaving,
             });
             let inside = m.context.channels.iter().filter(|channel| channel.to_app.is_none());
             channels.extend(inside.map(|channel| ((replica.app, channel.name.as_str()), channel)));

@@ -515,7 +515,7 @@ fn lead_hears_of_a_copy_in_the_order_in_which_its_node_spoke() {
     let status = |run, told| M::Status { replica: replica(), token, run, told };
     play.hear(node, status(RunPhase::Ready, told(3)));
     play.hear(node, status(RunPhase::Starting, told(2)));
-    let run = |play: &Play| play.lead.mandates().map(|(_, m)| m.run).next();
+    let run = |play: &Play| play.lead.mandates().map(|(_, m)| m.placed.run).next();
     assert_eq!(run(&play), Some(RunPhase::Ready), "the other was overtaken");
     let brief = HeldBrief { replica: replica(), token, phase: HeldPhase::Committed, run: RunPhase::Starting };
     let request = |told| M::LeaseRequest {
@@ -592,6 +592,7 @@ mod contact;
 mod disks;
 mod foreseen;
 mod handover;
+mod jobs;
 mod leaving;
 mod links;
 mod preempt;

@@ -16,8 +16,8 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::constraints::Wanted;
 use super::placing::weighing;
-use super::replace::{DRAINED, Outgoing, is_available};
-use super::{Lead, LeadNote, LeadOutput, Mandate};
+use super::replace::{Outgoing, is_available};
+use super::{Cause, Lead, LeadNote, LeadOutput, Mandate};
 use crate::attempt::{Placement, Stage};
 use crate::score;
 
@@ -29,11 +29,6 @@ const AT_ONCE: usize = 8;
 const LOOKS: usize = 16;
 /// A move that has not begun by then is left out: the plan is old. One whose next copy does not serve by then is taken back.
 pub(super) const PATIENCE: Micros = Micros::from_secs(600);
-
-/// Why a copy moves that could stay.
-const PLANNED: &str = "a better place was planned";
-/// See [`PLANNED`].
-const MAKES_ROOM: &str = "makes room for others";
 
 /// A move that somebody has planned.
 #[derive(Debug, Clone, PartialEq)]
@@ -86,18 +81,18 @@ impl Mandate {
     pub(super) fn may_transfer(&self) -> bool {
         matches!(self.stage, Stage::Held(_))
             // What has finished would be done again elsewhere.
-            && self.run == RunPhase::Ready
+            && self.placed.run == RunPhase::Ready
             && self.spec.partition == PartitionPolicy::Autonomous
-            && self.outgoing.is_none()
-            && !(self.recalled || self.suspended || self.is_outdated())
+            && self.change.outgoing.is_none()
+            && !(self.recalled || self.holds.suspended || self.is_outdated())
     }
 }
 
 impl Lead {
     /// Why a replica is placed, as people read it: of a planned move, also what it leaves, and what that gains.
     pub(super) fn cause_told(&self, m: &Mandate) -> String {
-        let Some(outgoing) = m.outgoing.as_ref().filter(|_| m.cause == PLANNED) else {
-            return m.cause.to_owned();
+        let Some(outgoing) = m.change.outgoing.as_ref().filter(|_| m.search.cause == Cause::Planned) else {
+            return m.search.cause.to_string();
         };
         let gain = outgoing.gain.filter(|gain| *gain > 0.0);
         let gain = gain.map_or_else(
@@ -174,7 +169,7 @@ impl Lead {
             return;
         }
         let service = |replica: &ReplicaId| (replica.app, replica.service.clone());
-        let moves = self.mandates.awake().filter(|(_, m)| m.outgoing.is_some());
+        let moves = self.mandates.awake().filter(|(_, m)| m.change.outgoing.is_some());
         let mut moving: BTreeSet<_> = moves.map(|(replica, _)| service(replica)).collect();
         let (mut looks, mut again) = (0, Vec::new());
         for transfer in std::mem::take(&mut self.transfers.waiting) {
@@ -211,13 +206,13 @@ impl Lead {
         let mut failed = Vec::new();
         self.mandates.each_awake(|replica, m| {
             let is_late = |outgoing: &&mut Outgoing| outgoing.until.is_some_and(|until| now >= until);
-            let Some(outgoing) = m.outgoing.as_mut().filter(is_late) else { return };
-            let next = m.stage.placement().filter(|_| !is_available(m.run));
+            let Some(outgoing) = m.change.outgoing.as_mut().filter(is_late) else { return };
+            let next = m.stage.placement().filter(|_| !is_available(m.placed.run));
             let Some(next) = next.filter(|_| m.stage.close()) else { return };
             outgoing.until = None;
             // There it is already, so that no other node is asked.
-            m.destination = Some(outgoing.placement.node);
-            m.next_send = now;
+            m.search.destination = Some(outgoing.placement.node);
+            m.placed.next_send = now;
             failed.push((replica.clone(), next.node));
         });
         for (replica, node) in failed {
@@ -243,8 +238,8 @@ impl Lead {
             return Err("it is there already".into());
         }
         let comes = |m: &&Mandate| {
-            let node = m.destination.or_else(|| m.stage.placement().map(|p| p.node));
-            m.outgoing.is_some() && node == Some(*to)
+            let node = m.search.destination.or_else(|| m.stage.placement().map(|p| p.node));
+            m.change.outgoing.is_some() && node == Some(*to)
         };
         if self.mandates.awake().map(|(_, m)| m).filter(comes).count() >= AT_ONCE {
             return Err("enough others are on their way there".into());
@@ -257,14 +252,15 @@ impl Lead {
             return Err(ranking.reasons());
         }
         let cause = match gain {
-            _ if self.leaving(replica) => DRAINED,
-            Some(_) => PLANNED,
-            None => MAKES_ROOM,
+            _ if self.leaving(replica) => Cause::Drained,
+            Some(_) => Cause::Planned,
+            None => Cause::MakesRoom,
         };
         self.overlap(now, replica, p, cause, out);
         if let Some(m) = self.mandates.get_mut(replica) {
-            m.destination = Some(*to);
-            m.outgoing
+            m.search.destination = Some(*to);
+            m.change
+                .outgoing
                 .iter_mut()
                 .for_each(|outgoing| (outgoing.until, outgoing.gain) = (Some(now + PATIENCE), *gain));
         }

@@ -20,7 +20,7 @@ impl Lead {
                 && m.spec.partition == PartitionPolicy::Fence
                 && Rule::UnseenEndIsWaitedOut.holds()
             {
-                m.twin_until = self.inherited_leases_end;
+                m.holds.twin_until = self.inherited_leases_end;
             }
         });
     }
@@ -42,12 +42,12 @@ impl Lead {
 
     /// The node of the open attempt does not know it.
     pub(super) fn wait_out_twin(&mut self, replica: &ReplicaId) {
-        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.placed_fenced && m.stage.may_run())
+        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.placed.fenced && m.stage.may_run())
             && let Some(member) = m.stage.placement().and_then(|p| self.members.get(&p.node))
             && Rule::UnseenEndIsWaitedOut.holds()
         {
             let lease_ends = member.lease.waited_out_at(&self.config.lease).max(self.inherited_leases_end);
-            m.twin_until = m.twin_until.max(lease_ends);
+            m.holds.twin_until = m.holds.twin_until.max(lease_ends);
         }
     }
 
@@ -55,16 +55,16 @@ impl Lead {
     /// its own leases: it stops that only now, when the home's side refuses it.
     pub(super) fn wait_out_original_site(&mut self, now: BootTime, replica: &ReplicaId) {
         let lease_ends = now + self.lease_in_force().wait_out();
-        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.unconfirmed) {
-            m.twin_until = m.twin_until.max(lease_ends);
+        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.unconfirmed) {
+            m.holds.twin_until = m.holds.twin_until.max(lease_ends);
         }
     }
 
     /// An operator says that nothing of `node` runs. Copies that no node has reported are taken to have been there.
     pub(super) fn forget_twins(&mut self, node: NodeId) {
         self.mandates.each_awake(|_, m| {
-            if m.last.is_none_or(|p| p.node == node) {
-                m.twin_until = BootTime(0);
+            if m.search.last.is_none_or(|p| p.node == node) {
+                m.holds.twin_until = BootTime(0);
             }
         });
     }

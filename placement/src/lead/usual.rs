@@ -57,7 +57,7 @@ impl Demand {
 fn asked<'a>(
     mandates: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
 ) -> impl Iterator<Item = Asked<'a>> {
-    let held = mandates.filter(|(_, m)| !m.recalled);
+    let held = mandates.filter(|(_, m)| !m.recalled && m.holds.finished.is_none());
     held.map(|(replica, m)| (replica, &m.context, &m.spec.resources))
 }
 

@@ -187,6 +187,13 @@ pub struct Entry {
     pub vanished: bool,
 }
 
+impl Entry {
+    /// A job has done its work: it takes no room any more, and never starts again under its token.
+    fn has_finished(&self) -> bool {
+        self.run == RunPhase::Finished && self.spec.as_ref().is_some_and(WorkloadSpec::is_job)
+    }
+}
+
 impl Default for Entry {
     fn default() -> Self {
         Self {
@@ -413,7 +420,7 @@ impl Ledger {
     #[must_use]
     pub fn promised(&self) -> Resources {
         self.entries.values().fold(Resources::default(), |sum, entry| {
-            if entry.slot.held.is_none() {
+            if entry.slot.held.is_none() || entry.has_finished() {
                 return sum;
             }
             sum.plus(&entry.resources.as_replica_of(&self.capacity))

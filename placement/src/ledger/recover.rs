@@ -88,7 +88,9 @@ impl Ledger {
                     && entry.slot.held.is_some_and(|(held, _)| held == *token)
                 {
                     entry.slot.held = Some((*token, HeldPhase::Stopping));
-                    entry.run = RunPhase::Waiting;
+                    if !entry.has_finished() {
+                        entry.run = RunPhase::Waiting;
+                    }
                 }
             }
             LedgerRecord::Left { replica, token, reference } => {

@@ -3,10 +3,13 @@
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{ClosedReason, ControlMessage, HeldPhase, RunPhase};
 use codeco_protocol::token::Token;
-use codeco_protocol::units::BootTime;
+use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, RuntimeFact, SLOTS_MAX};
+
+/// Jobs that finish within this span are told of together.
+const ROOM_TOLD_WITHIN: Micros = Micros::from_millis(100);
 
 impl Ledger {
     /// Starts a promised replica if it may run and does not.
@@ -137,6 +140,8 @@ impl Ledger {
         let before = entry.run;
         match (fact, phase) {
             (RuntimeFact::Rejected(_) | RuntimeFact::Left(_), _) => return,
+            // Its remains may go, such as its pod: its work stays done.
+            _ if entry.has_finished() => return,
             (RuntimeFact::Leaving, _) => entry.run = RunPhase::Leaving,
             (RuntimeFact::Stopped | RuntimeFact::Fenced, _) => entry.run = RunPhase::Waiting,
             (RuntimeFact::Starting, _) => entry.run = RunPhase::Starting,
@@ -147,6 +152,10 @@ impl Ledger {
         let run = entry.run;
         if run != before {
             self.note_finished(replica, token, before, out);
+        }
+        if run == RunPhase::Finished {
+            // The lead is to hear of the room at once.
+            self.next_ask = self.next_ask.min(now + ROOM_TOLD_WITHIN);
         }
         if let Some(lead) = self.lead {
             let told = self.tell();

@@ -523,3 +523,19 @@ fn ledger_does_not_run_again_after_a_restart_what_has_done_its_work() {
 }
 
 mod left;
+
+#[test]
+fn ledger_frees_the_room_of_a_finished_job_for_good() {
+    let mut node = Node::new();
+    node.lease();
+    let (empty, token) = (node.ledger.free(), token(1, 1));
+    node.reserve(0, token, 400);
+    let restart = codeco_protocol::workload::RestartPolicy::OnFailure;
+    node.commit(0, token, WorkloadSpec { restart, ..spec(400, PartitionPolicy::Autonomous) });
+    assert_ne!(node.ledger.free(), empty);
+    for fact in [RuntimeFact::Finished, RuntimeFact::Stopped] {
+        assert_eq!(starts(&node.feed(LedgerInput::Runtime { replica: replica(0), token, fact })), 0);
+        assert_eq!(node.ledger.free(), empty);
+    }
+    assert_eq!((starts(&node.restart()), node.ledger.free()), (0, empty));
+}

@@ -179,6 +179,17 @@ choice! {
 }
 
 choice! {
+    /// The kind of place that gets one replica each.
+    Each {
+        /// Every node that has the labels.
+        #[default]
+        Node = "node",
+        /// Every cluster that has the labels.
+        Cluster = "cluster",
+    }
+}
+
+choice! {
     /// When a finished container is started again; unset is always, as in Kubernetes.
     Restart {
         /// Whatever its exit status.

@@ -90,6 +90,9 @@ codes! {
     ELECTORATE_EXISTS = "electorate-exists", exit 1: "A cluster that has an electorate was to get another one";
         left: "no token was made";
         next: "make the token without `--founds`: its bearer is asked to vote where a voter is missing".
+    EXEC_FAILED = "exec-failed", exit 1: "A command could not be run in a replica";
+        left: "the replica runs on";
+        next: "the message says why; pods are entered with `kubectl exec`".
     FAULT_REFUSED = "fault-refused", exit 1: "A fault could not be injected";
         left: "nothing was done";
         next: "faults need processes that allow them, as those of `codeco dev` do, and an actor of that name".

@@ -3,6 +3,7 @@
 //!
 //! A manifest goes text → [`load_manifests`] → [`CodecoApp`] → [`CodecoApp::resolve`] → [`ResolvedApp`].
 
+mod affinity;
 mod causes;
 mod classes;
 pub mod codes;
@@ -25,9 +26,10 @@ mod tree;
 mod views;
 mod warnings;
 
+pub use affinity::{NODE_AFFINITY, meets_affinity};
 pub use classes::{
-    Choice, ColdStart, ComplianceClass, FailureTolerance, OnReconnect, Partition, Profile, QosClass, Restart,
-    SecurityClass, ServiceClass,
+    Choice, ColdStart, ComplianceClass, Each, FailureTolerance, OnReconnect, Partition, Profile, QosClass,
+    Restart, SecurityClass, ServiceClass,
 };
 pub use codes::ErrorCode;
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
@@ -41,7 +43,7 @@ pub use placement::{
     DisruptionBudget, MAX_UNAVAILABLE_DEFAULT, Placement, PlacementRules, REPLICAS_DEFAULT,
     REPLICAS_PER_APP_MAX, REPLICAS_PER_SERVICE_MAX, SELECTOR_LABELS_MAX, Spread,
 };
-pub use plain::{ignored_by_processes, needs_kubernetes};
+pub use plain::{ignored_by_processes, items, needs_kubernetes};
 pub use pod::{
     CONTAINER_ITEMS_MAX, CONTAINERS_MAX, CPU_REQUEST_DEFAULT, Container, ContainerPort, EnvVar,
     GRACE_SECONDS_DEFAULT, GRACE_SECONDS_MAX, MEMORY_REQUEST_DEFAULT, PodSpec, ResourceDemands,

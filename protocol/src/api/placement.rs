@@ -6,7 +6,7 @@ use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::classes::{ColdStart, OnReconnect, Partition};
+use super::classes::{ColdStart, Each, OnReconnect, Partition};
 
 /// Most replicas of one service.
 pub const REPLICAS_PER_SERVICE_MAX: u32 = 256;
@@ -44,6 +44,18 @@ pub struct PlacementRules {
     /// How many copies, 0 to [`REPLICAS_PER_SERVICE_MAX`]; unset is [`REPLICAS_DEFAULT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
+    /// One replica for each matching node or cluster, in place of `replicas`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub each: Option<Each>,
+    /// Variables by place: `CLUSTER`, or with `each: node` also `CLUSTER/NODE`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub values: Option<BTreeMap<String, BTreeMap<String, String>>>,
+    /// Times at which a job runs, as in a crontab, in UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<String>,
+    /// Time that a copy must have run well to count as ready; unset is a moment without a probe, and none with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_ready: Option<String>,
     /// Labels a cluster must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_selector: Option<BTreeMap<String, String>>,
@@ -88,7 +100,11 @@ impl PlacementRules {
     #[must_use]
     pub fn over(&self, general: &PlacementRules) -> PlacementRules {
         PlacementRules {
-            replicas: self.replicas.or(general.replicas),
+            replicas: self.replicas.or(general.replicas.filter(|_| self.each.is_none())),
+            each: self.each.or(general.each.filter(|_| self.replicas.is_none())),
+            values: self.values.clone().or_else(|| general.values.clone()),
+            schedule: self.schedule.clone().or_else(|| general.schedule.clone()),
+            min_ready: self.min_ready.clone().or_else(|| general.min_ready.clone()),
             cluster_selector: self.cluster_selector.clone().or_else(|| general.cluster_selector.clone()),
             node_selector: self.node_selector.clone().or_else(|| general.node_selector.clone()),
             residency: self.residency.clone().or_else(|| general.residency.clone()),

@@ -1,4 +1,4 @@
-//! What of a pod spec the runtime `process` cannot do. Hubs warn by these lists, and nodes refuse by them.
+//! The parts of a pod spec that the runtime `process` cannot do. Hubs warn by these lists, and nodes refuse by them.
 
 use serde_json::Value;
 
@@ -22,7 +22,8 @@ const IGNORED_OF_POD: [&str; 8] = [
     "subdomain",
 ];
 
-fn items<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
+/// The items of a list in a pod spec, with their numbers; none where there is no list.
+pub fn items<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
     of[key].as_array().into_iter().flatten().enumerate()
 }
 
@@ -63,9 +64,9 @@ fn is_plain_mount(pod: &Value, mount: &Value) -> bool {
     VOLUMES.iter().any(is_folder) && !is_filled(&mount["subPathExpr"])
 }
 
-/// Paths of the fields that a replica runs without.
+/// Paths of the fields that a replica runs without. `limits`: every such node can set limits of processor and memory.
 #[must_use]
-pub fn ignored_by_processes(pod: &Value) -> Vec<String> {
+pub fn ignored_by_processes(pod: &Value, limits: bool) -> Vec<String> {
     let security = |of: &Value, prefix: &str| {
         let fields = of["securityContext"].as_object().into_iter().flatten();
         let ignored = fields.filter(|(key, _)| !USER.contains(&key.as_str()));
@@ -77,11 +78,12 @@ pub fn ignored_by_processes(pod: &Value) -> Vec<String> {
     for (at, container) in items(pod, "containers") {
         let prefix = format!("containers[{at}].");
         ignored.extend(security(container, &prefix));
-        let fields =
-            [("resources.limits", &container["resources"]["limits"]), ("lifecycle", &container["lifecycle"])];
-        ignored.extend(
-            fields.iter().filter(|(_, value)| is_filled(value)).map(|(field, _)| format!("{prefix}{field}")),
-        );
+        let amounts = container["resources"]["limits"].as_object().into_iter().flat_map(|all| all.keys());
+        // Extended resources are only counted, by every runtime.
+        let idle = amounts
+            .filter(|name| !(name.contains('/') || (limits && matches!(name.as_str(), "cpu" | "memory"))));
+        ignored.extend(idle.map(|name| format!("{prefix}resources.limits.{name:.64}")));
+        ignored.extend(is_filled(&container["lifecycle"]).then(|| format!("{prefix}lifecycle")));
     }
     ignored
 }

@@ -6,8 +6,8 @@ use std::fmt::Display;
 use bincode::{Decode, Encode};
 
 use super::classes::{
-    ColdStart, ComplianceClass, FailureTolerance, OnReconnect, Profile, QosClass, Restart, SecurityClass,
-    ServiceClass,
+    ColdStart, ComplianceClass, Each, FailureTolerance, OnReconnect, Profile, QosClass, Restart,
+    SecurityClass, ServiceClass,
 };
 use super::error::ManifestError;
 use super::manifest::{Channel, ChannelSettings, CodecoApp, ServiceSpec};
@@ -19,6 +19,7 @@ use super::read::{Node, Report};
 use crate::checkpoint::{ENV_CHECKPOINT, ENV_CHECKPOINT_FILE, ENV_CHECKPOINT_FRESH};
 use crate::ids::{AppName, Namespace, ServiceName};
 use crate::resources::{self, Resources};
+use crate::settings;
 use crate::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 use crate::workload::{ChannelSpec, ContainerSpec, WorkloadSpec};
 
@@ -76,7 +77,7 @@ pub struct ResolvedApp {
 pub struct ResolvedService {
     /// Name.
     pub name: ServiceName,
-    /// Copies wanted.
+    /// Copies wanted; none where there is one for each place.
     pub replicas: u32,
     /// What each copy runs.
     pub workload: WorkloadSpec,
@@ -223,6 +224,7 @@ impl CodecoApp {
         }
         let mut node_selector = pod.node_selector.clone();
         node_selector.extend(rules.node_selector.unwrap_or_default());
+        node_selector.extend(pod.node_demands());
         let mut workload = WorkloadSpec {
             namespace: namespace.clone(),
             app: app.clone(),
@@ -244,14 +246,26 @@ impl CodecoApp {
         if rules.cold_start == Some(ColdStart::Alone) && workload.asks_after_cold_start() {
             workload.start_alone();
         }
+        let min_ready: Option<Micros> = self.quantity("minReady", rules.min_ready.as_deref())?;
+        workload.set_setting(settings::MIN_READY, min_ready.map(|span| span.0));
+        workload.set_setting(settings::EACH, rules.each);
+        workload.set_setting(settings::SCHEDULE, rules.schedule);
+        workload.set_setting(
+            settings::VALUES,
+            rules.values.and_then(|values| serde_json::to_string(&values).ok()),
+        );
+        let mut spread = pod.kept_apart([name.as_str(), app.as_str()], rules.spread.unwrap_or_default());
+        if rules.each == Some(Each::Node) || !workload.host_ports().is_empty() {
+            spread.max_per_node = Some(1);
+        }
         Ok(ResolvedService {
             name,
-            replicas: rules.replicas.unwrap_or(REPLICAS_DEFAULT),
+            replicas: if rules.each.is_some() { 0 } else { rules.replicas.unwrap_or(REPLICAS_DEFAULT) },
             workload,
             cluster_selector: rules.cluster_selector.unwrap_or_default(),
             node_selector,
             regions: rules.residency.unwrap_or_default(),
-            spread: rules.spread.unwrap_or_default(),
+            spread,
             lost_after: self.quantity("lostAfter", rules.lost_after.as_deref())?,
             on_reconnect: rules.on_reconnect.unwrap_or_default(),
             max_unavailable: rules

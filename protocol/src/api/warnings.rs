@@ -1,4 +1,4 @@
-//! What a manifest may say, and most likely does not mean. These are no errors, because released versions took them.
+//! Things that a manifest may say, and most likely does not mean. These are no errors, because released versions took them.
 
 use serde_json::{Map, Value};
 
@@ -17,9 +17,7 @@ const MEMORY_DOUBTFUL: Bytes = Bytes(1 << 16);
 /// A bare delay of so many seconds is more likely one of milliseconds.
 const DELAY_DOUBTFUL: Micros = Micros::from_secs(5);
 /// Fields of a pod spec that choose nodes in Kubernetes, and what does that here.
-const NOT_PLACED_BY: [(&str, &str); 5] = [
-    ("affinity", "use nodeSelector, or placement.spread"),
-    ("nodeName", "use nodeSelector with kubernetes.io/hostname"),
+const NOT_PLACED_BY: [(&str, &str); 3] = [
     ("topologySpreadConstraints", "use placement.spread"),
     ("resources", "give each container its requests"),
     ("replicas", "use placement.replicas"),
@@ -30,7 +28,13 @@ impl CodecoApp {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let of_service = |service: &ServiceSpec| {
-            let all = [fields(&service.pod_spec), amounts(&service.pod_spec), channels(service)].concat();
+            let idle = service.pod_spec.idle_affinity([&service.service_name, &self.metadata.name]);
+            let idle = idle.iter().map(|field| {
+                format!("{field} counts for nothing in placement; use placement.spread, or a channel")
+            });
+            let all =
+                [idle.collect(), fields(&service.pod_spec), amounts(&service.pod_spec), channels(service)]
+                    .concat();
             let named = |warning| format!("service {}: {warning}", service.service_name);
             all.into_iter().take(WARNINGS_MAX).map(named).collect::<Vec<_>>()
         };
@@ -57,15 +61,10 @@ fn fields(pod: &PodSpec) -> Vec<String> {
     for (at, container) in pod.containers.iter().enumerate() {
         note_unknown(&format!("containers[{at}]."), &container.other, known::CONTAINER);
     }
-    let mut ports = pod.containers.iter().flat_map(|container| &container.ports);
-    if ports.any(|port| port.other.get("hostPort").is_some_and(|port| *port != 0)) {
-        warnings
-            .push("hostPort counts for nothing in placement; use placement.spread.maxPerNode: 1".to_owned());
-    }
     warnings
 }
 
-/// Whether a value asks for anything: generators write `{}`, `[]` and `false` for what is unset.
+/// Checks that a value asks for anything: generators write `{}`, `[]` and `false` for what is unset.
 pub(super) fn is_filled(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => false,

@@ -181,10 +181,14 @@ fn value_that_nobody_means_and_field_without_effect_are_warned_of() {
         (container("resources: {requests: {memory: 512m}}"), "memory: 512m is 1 B; did you mean 512Mi?"),
         (container("resources: {limits: {memory: 512}}"), "did you mean 512Mi?"),
         (container("resources: {requests: {cpu: 500}}"), "500 is 500 cores; did you mean 500m?"),
-        (container("ports: [{containerPort: 80, hostPort: 80}]"), "hostPort counts for nothing"),
         (container("colour: green"), "containers[0].colour is no field"),
-        (pod("affinity: {nodeAffinity: {}}"), "affinity counts for nothing in placement"),
-        (pod("nodeName: n"), "nodeName counts for nothing in placement"),
+        (
+            pod(
+                "affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: k}]}}",
+            ),
+            "affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution counts for nothing in placement",
+        ),
+        (pod("topologySpreadConstraints: [{maxSkew: 1}]"), "topologySpreadConstraints counts for nothing"),
         (channel("{minBandwidth: 100m}"), "100m is 1 bit/s: m is a thousandth; did you mean 100M?"),
         (channel("{maxDelay: 20}"), "maxDelay 20 is 20 seconds; did you mean 20ms?"),
     ] {
@@ -233,5 +237,62 @@ fn what_plain_processes_cannot_do_is_named_and_what_they_can_is_not() {
         needs_kubernetes(&pod),
         ["initContainers", "containers[0].env[1].valueFrom", "containers[0].volumeMounts[1]"]
     );
-    assert_eq!(ignored_by_processes(&pod), ["securityContext.fsGroup", "containers[0].resources.limits"]);
+    assert_eq!(ignored_by_processes(&pod, true), ["securityContext.fsGroup"]);
+    assert_eq!(
+        ignored_by_processes(&pod, false),
+        ["securityContext.fsGroup", "containers[0].resources.limits.cpu"]
+    );
+}
+
+#[test]
+fn affinity_node_name_and_host_ports_become_rules_of_placement() {
+    let service = |text: &str| {
+        assert_eq!(load_one(text).warnings(), [""; 0]);
+        load_one(text).resolve(1).unwrap().services.remove(0)
+    };
+    let required = "requiredDuringSchedulingIgnoredDuringExecution";
+    let terms = "[{matchExpressions: [{key: disk, operator: In, values: [ssd]}, {key: old, operator: DoesNotExist}]}, \
+                 {matchExpressions: [{key: cores, operator: Gt, values: ['8']}]}, {}]";
+    let selector =
+        service(&pod(&format!("affinity: {{nodeAffinity: {{{required}: {{nodeSelectorTerms: {terms}}}}}}}")))
+            .node_selector;
+    let meets = |labels: &[(&str, &'static str)]| {
+        let label = |key: &str| labels.iter().find(|(known, _)| *known == key).map(|(_, value)| *value);
+        codeco_protocol::api::meets_affinity(&selector[codeco_protocol::api::NODE_AFFINITY], label)
+    };
+    assert!(meets(&[("disk", "ssd")]) && meets(&[("cores", "9")]));
+    assert!(!meets(&[]) && !meets(&[("disk", "ssd"), ("old", ""), ("cores", "8")]));
+    assert_eq!(service(&pod("nodeName: n")).node_selector["kubernetes.io/hostname"], "n");
+
+    let own = load_one(&pod("os: {}")).metadata.name;
+    let term = format!(
+        "{{topologyKey: topology.kubernetes.io/zone, labelSelector: {{matchLabels: {{app: {own}}}}}}}"
+    );
+    assert_eq!(
+        service(&pod(&format!("affinity: {{podAntiAffinity: {{{required}: [{term}]}}}}")))
+            .spread
+            .max_per_zone,
+        Some(1)
+    );
+    let door = service(&container(
+        "ports: [{containerPort: 80, hostPort: 8080, protocol: UDP}, {containerPort: 81}]",
+    ));
+    assert_eq!(
+        (door.spread.max_per_node, door.workload.host_ports()),
+        (Some(1), ["8080/UDP".to_owned()].into())
+    );
+}
+
+#[test]
+fn rules_that_do_not_go_together_are_refused_with_the_way_on() {
+    for (placement, part) in [
+        ("{each: node, replicas: 2}", "either replicas or each"),
+        ("{each: node, disruptionBudget: {maxUnavailable: 0}}", "a copy stops before the next one starts"),
+        ("{schedule: '@daily'}", "restartPolicy OnFailure or Never"),
+        ("{schedule: '0 25 * * *'}", "hours of 0 to 23"),
+        ("{values: {edge-1/node-1: {A: b}}}", "values by node need each: node"),
+        ("{values: {edge-1: {CODECO_INDEX: b}}}", "a variable that is not set for you"),
+    ] {
+        assert_only_error(&format!("{}\n  placement: {placement}\n", pod("os: {}").trim_end()), part);
+    }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codeco_placement::home::{AppSpec, ApplyError, ServiceSpec};
-use codeco_protocol::api::{CodecoApp, ErrorBody, ResolvedApp, codes};
+use codeco_placement::home::{AppSpec, ApplyError, NodeSeen, ServiceSpec};
+use codeco_protocol::api::{CodecoApp, Each, ErrorBody, ResolvedApp, codes};
 use codeco_protocol::gossip::View;
 use codeco_protocol::ids::{AppName, AppUid};
 use codeco_protocol::messages::AppContext;
@@ -34,19 +34,25 @@ impl MemberFleet {
     /// Fields without effect in this fleet, and values that are most likely slips.
     pub(super) fn warnings(&self, app: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
         let (commons, mut warnings) = (&self.member.commons, without_effect(app, resolved));
-        let beyond = beyond_processes(resolved);
-        let runs_processes = |view: &View| {
+        let has = |view: &View, fact: &str, value: &str| {
             view.host().is_some_and(|host| {
-                host.found.iter().any(|(fact, value)| fact == "runtime" && value == "process")
+                host.found.iter().any(|found| (found.0.as_str(), found.1.as_str()) == (fact, value))
             })
         };
-        if !beyond.is_empty()
-            && (commons.with_views(|views| views.iter().any(runs_processes))
-                || runs_processes(&commons.own_view(boot_now())))
-        {
-            warnings.extend(beyond);
-        }
+        let own = commons.own_view(boot_now());
+        // Nothing where no node has the runtime process; else whether all that have it can set limits.
+        let limits = commons.with_views(|views| {
+            let plain = views.iter().chain([&own]).filter(|view| has(view, "runtime", "process"));
+            plain.map(|view| has(view, "limits", "cgroup")).min()
+        });
+        warnings.extend(limits.into_iter().flat_map(|limits| beyond_processes(resolved, limits)));
         warnings
+    }
+
+    /// The nodes, if the home needs them for this application: it may have had no use for them so far.
+    pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<NodeSeen>> {
+        let needs = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
+        needs.then(|| crate::acm::clusters::nodes(&self.member.commons))
     }
 
     pub(super) async fn apply_one(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
@@ -56,19 +62,23 @@ impl MemberFleet {
         let mut warnings = self.warnings(app, &resolved);
         warnings.extend(self.infeasible(app).await);
         let spec = app_spec(resolved, app);
-        let applied = ask(&self.home, move |home, now, out| home.apply(now, wall_now(), spec, out))
-            .await
-            .map_err(|e| {
-                let next = "apply again: doing so twice changes nothing";
-                let object = Some(format!("app/{name}"));
-                error(
-                    503,
-                    codes::HOME_UNAVAILABLE,
-                    object,
-                    format!("it is not known whether {name} was taken: {e}"),
-                    next,
-                )
-            })?;
+        let nodes = self.nodes_for(&spec);
+        let applied = ask(&self.home, move |home, now, out| {
+            nodes.into_iter().for_each(|nodes| home.see_nodes(nodes));
+            home.apply(now, wall_now(), spec, out)
+        })
+        .await
+        .map_err(|e| {
+            let next = "apply again: doing so twice changes nothing";
+            let object = Some(format!("app/{name}"));
+            error(
+                503,
+                codes::HOME_UNAVAILABLE,
+                object,
+                format!("it is not known whether {name} was taken: {e}"),
+                next,
+            )
+        })?;
         let applied = applied.map_err(|why| not_taken(&name, &why))?;
         let action = match (applied.created, applied.changed) {
             (true, _) => "created",
@@ -90,7 +100,7 @@ impl MemberFleet {
     }
 
     /// On how many members the specification is durable, once that is two, or nobody else could be reached in time.
-    async fn wait_for_second(&self, uid: AppUid) -> u32 {
+    pub(super) async fn wait_for_second(&self, uid: AppUid) -> u32 {
         let began = std::time::Instant::now();
         loop {
             let found = ask(&self.home, move |home, _, _| {

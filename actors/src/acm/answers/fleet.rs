@@ -8,21 +8,22 @@ use async_trait::async_trait;
 use codeco_placement::ledger::Upkeep;
 use codeco_protocol::api::{
     ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView, ErrorBody,
-    ErrorCode, EventView, LinkView, List, ModelView, NodeView, PlanView, ReplicaView, RevokedView, Selector,
-    SelectorError, ShadowView, codes,
+    ErrorCode, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView,
+    ReplicaView, RevisionView, RevokedView, Selector, SelectorError, ShadowView, codes,
 };
 use codeco_protocol::identity::{Invitation, Registrar};
-use codeco_protocol::ids::{AppName, ClusterName, Identity, MemberId, Namespace, NodeName, ReplicaId, Role};
+use codeco_protocol::ids::{
+    AppName, ClusterName, Identity, MemberId, Namespace, NodeName, Role, ServiceName,
+};
 
 use super::certs::CertAuthority;
-use super::views::{
-    AppSnapshot, Copies, app_view, cluster_views, node_view, ordered, replica_views, snapshot,
-};
+use super::places::{cluster_views, node_view, ordered};
+use super::views::{AppSnapshot, Copies, app_view, replica_views, snapshot};
 use crate::acm::api::{BrakeView, FaultWish, RebalanceView};
-use crate::acm::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken};
+use crate::acm::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use crate::acm::home::HomeRef;
 use crate::clock::{boot_now, wall_now};
-use crate::fabric::{InspectError, InspectRequest, inspect};
+use crate::fabric::{InspectRequest, inspect};
 use crate::mdm::selected;
 use crate::process::{Faults, Member, Reach};
 use crate::swm::actor::ask;
@@ -377,36 +378,40 @@ impl Fleet for MemberFleet {
     }
 
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError> {
-        let object = format!("replica/{}/{}-{}", query.app, query.service, query.index);
-        let filter = Filter { namespace: Some(query.namespace), app: Some(query.app), ..Filter::default() };
-        let (apps, _) = self.all_apps(&filter).await?;
-        let not_found = |what: String| {
-            error(
-                404,
-                codes::REPLICA_NOT_FOUND,
-                Some(object.clone()),
-                what,
-                "`codeco get replicas` lists what runs where",
-            )
-        };
-        let found = apps.iter().find(|snapshot| matches(&filter, snapshot));
-        let uid = found.ok_or_else(|| not_found(format!("{object}: its application is not known")))?.uid;
-        let replica = ReplicaId { app: uid, service: query.service, index: query.index };
-        let copies = Copies::of(&self.member.commons, boot_now());
-        let (cluster, node) =
-            copies.node_of(&replica).ok_or_else(|| not_found(format!("{object} is on no node yet")))?;
-        let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
-        let unreachable = |why: String| {
-            let next = "the log is on that node; ask again when `codeco get nodes` shows it Ready";
-            error(503, codes::NODE_UNREACHABLE, Some(object.clone()), format!("node {name}: {why}"), next)
-        };
-        let request =
-            InspectRequest::Logs { replica, container: query.container, tail_bytes: query.tail_bytes };
-        match self.inspect_node(id, request).await {
-            Ok(bytes) => Ok(bytes),
-            Err(InspectError::Refused(why)) => Err(not_found(why)),
-            Err(e) => Err(unreachable(e.to_string())),
-        }
+        let LogQuery { namespace, app, service, index, container, tail_bytes } = query;
+        let request = |replica| InspectRequest::Logs { replica, container, tail_bytes };
+        self.ask_replica((namespace, app, service, index), request, (404, codes::REPLICA_NOT_FOUND)).await
+    }
+
+    async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError> {
+        let LogQuery { namespace, app, service, index, container, tail_bytes } = query;
+        let request = |replica| InspectRequest::FollowLogs { replica, container, tail_bytes, after };
+        self.ask_replica((namespace, app, service, index), request, (404, codes::REPLICA_NOT_FOUND)).await
+    }
+
+    async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError> {
+        let answer = self
+            .ask_replica(replica, |replica| InspectRequest::Exec(replica, step), (409, codes::EXEC_FAILED))
+            .await?;
+        serde_json::from_slice(&answer)
+            .map_err(|e| error(500, codes::INTERNAL, None, e.to_string(), "report this"))
+    }
+
+    async fn history(&self, namespace: Namespace, name: AppName) -> Result<List<RevisionView>, ApiError> {
+        self.versions(namespace, name).await
+    }
+
+    async fn restart(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, ApiError> {
+        self.renew(namespace, name, service).await
+    }
+
+    async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {
+        self.forget_all_of(cluster).await
     }
 
     async fn create_token(

@@ -85,6 +85,46 @@ impl MemberFleet {
         Ok(warnings)
     }
 
+    /// A whole cluster has no lead that could strike its nodes out: everybody else forgets them.
+    pub(super) async fn forget_all_of(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {
+        let (commons, object) = (&self.member.commons, Some(format!("cluster/{cluster}")));
+        let (gone, others): (Vec<_>, Vec<_>) =
+            self.nodes_now(&Filter::default()).into_iter().partition(|node| node.cluster == cluster);
+        let answers = |id| {
+            id == commons.own.id || matches!(commons.liveness(id), Some(Liveness::Alive | Liveness::Suspect))
+        };
+        if let Some(node) = gone.iter().find(|node| answers(node.id)) {
+            let message = format!("node {cluster}/{} still answers", node.name);
+            let next = "stop its agents first, and let them be missed; nothing was changed";
+            return Err(error(409, codes::NODE_NOT_FORGOTTEN, object, message, next));
+        }
+        if gone.is_empty() {
+            let message = format!("no node of cluster {cluster} is known here");
+            return Err(error(
+                404,
+                codes::MEMBER_NOT_FOUND,
+                object,
+                message,
+                "`codeco get clusters` lists them",
+            ));
+        }
+        self.declare_cluster_lost(cluster.clone()).await?;
+        // Leads pass on what they know of other clusters.
+        let leads = others.iter().filter(|node| node.lead && node.id != commons.own.id && answers(node.id));
+        let leads = leads.map(|node| (node.id, format!("node {}/{}", node.cluster, node.name)));
+        let (gone, cluster) = (&gone, &cluster);
+        let forget = |(member, who): (MemberId, String)| async move {
+            for node in gone {
+                if let Err(why) = self.ask_member(member, InspectRequest::Forget(node.id)).await {
+                    return Some(format!("{who} {why}: it may go on listing cluster {cluster}"));
+                }
+            }
+            None
+        };
+        let all: Vec<_> = leads.chain([(commons.own.id, "this member".to_owned())]).map(forget).collect();
+        Ok(futures::future::join_all(all).await.into_iter().flatten().collect())
+    }
+
     /// Who votes in a cluster, by the words of its lead, and whether they are alive.
     fn voters_of(&self, cluster: &ClusterName) -> Vec<(MemberId, bool)> {
         let commons = &self.member.commons;

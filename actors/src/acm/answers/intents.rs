@@ -129,6 +129,9 @@ fn of_service(service: &ResolvedService) -> Vec<IntentView> {
             intents.push(view(name(field), &pairs.join(","), "only places with these labels"));
         }
     }
+    if let Some(each) = service.workload.each() {
+        intents.push(view(name("each"), &each, "one replica for each such place that has the labels"));
+    }
     if !service.regions.is_empty() {
         intents.push(view(name("residency"), &service.regions.join(","), "only places in these regions"));
     }
@@ -162,7 +165,7 @@ pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<Str
 }
 
 /// Fields that nodes with the runtime `process` cannot obey: a sentence for each service.
-pub(super) fn beyond_processes(resolved: &ResolvedApp) -> Vec<String> {
+pub(super) fn beyond_processes(resolved: &ResolvedApp, limits: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     for service in &resolved.services {
         let pod = serde_json::from_str(&service.workload.pod_spec_json).unwrap_or_default();
@@ -175,7 +178,7 @@ pub(super) fn beyond_processes(resolved: &ResolvedApp) -> Vec<String> {
             .filter(|(_, container)| container.command.is_empty());
         needs.extend(images.map(|(at, _)| format!("containers[{at}].image without a command")));
         let (fields, effect) = match needs.is_empty() {
-            true => (ignored_by_processes(&pod), "has no effect"),
+            true => (ignored_by_processes(&pod, limits), "has no effect"),
             false => (needs, "needs Kubernetes: it does not start"),
         };
         if !fields.is_empty() {

@@ -28,9 +28,12 @@ mod homes;
 mod intents;
 mod looking;
 mod naming;
+mod places;
 mod planning;
 mod rebalancing;
+mod replicas;
 mod stuck;
+mod versions;
 mod views;
 
 pub use applying::app_spec;

@@ -7,7 +7,9 @@ use crate::fabric::InspectRequest;
 use crate::swm::actor::ask;
 use codeco_placement::home::{ApplyError, Plan, PlanAction, Planned};
 use codeco_placement::ledger::Upkeep;
-use codeco_protocol::api::{CodecoApp, EventType, PlanView, PlannedAction, PlannedReplica, codes};
+use codeco_protocol::api::{
+    CodecoApp, EventType, PlanView, PlannedAction, PlannedReplica, codes, differences,
+};
 use codeco_protocol::ids::{ClusterName, NodeName};
 
 use super::applying::{app_spec, not_taken};
@@ -32,11 +34,15 @@ impl MemberFleet {
         };
         // What would be refused is not planned.
         self.is_ours(&namespace, &name).await?;
-        let (known, begun) = ask(&self.home, move |home, now, out| {
+        let (nodes, next) =
+            (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());
+        let (known, manifest, begun) = ask(&self.home, move |home, now, out| {
+            nodes.into_iter().for_each(|nodes| home.see_nodes(nodes));
             let known = home.find(&spec.context.namespace, &spec.context.name);
+            let manifest = known.map(|(_, app)| app.spec.manifest_json.clone());
             match known.map(|(_, app)| (app.generation, app.deleting)) {
-                Some((before, true)) => (Some((before, true)), None),
-                known => (known, home.begin_plan(now, spec, out)),
+                Some((before, true)) => (Some((before, true)), manifest, None),
+                known => (known, manifest, home.begin_plan(now, spec, out)),
             }
         })
         .await
@@ -47,7 +53,7 @@ impl MemberFleet {
         let request = begun.ok_or_else(|| unavailable("too many plans are under way".into()))?;
         let began = std::time::Instant::now();
         let plan = loop {
-            let found = ask(&self.home, move |home, now, _| home.finish_plan(now, request)).await;
+            let found = ask(&self.home, move |home, now, out| home.finish_plan(now, request, out)).await;
             match found.map_err(|e| unavailable(e.to_string()))? {
                 Some(plan) => break plan,
                 None if began.elapsed() > PLAN_DEADLINE => {
@@ -60,7 +66,9 @@ impl MemberFleet {
         warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
         let changes = known.map(|(before, _)| before) != Some(generation);
         let replicas = replicas.into_iter().map(planned_view).collect();
-        Ok(PlanView { namespace, app: name, generation, changes, replicas, warnings })
+        let before = manifest.and_then(|text| serde_json::from_str(&text).ok());
+        let differences = before.map(|before| differences(&before, &next)).unwrap_or_default();
+        Ok(PlanView { namespace, app: name, generation, changes, differences, replicas, warnings })
     }
 
     /// What of `app` would find no node: a sentence for each service. Nothing if that cannot be found out now.

@@ -52,7 +52,12 @@ fn of_cluster(cluster: &ClusterView) -> Option<CheckView> {
                 "if it is new, one node must join with `codeco token create --cluster {name} --founds`; {replace}"
             ),
         ),
-        _ => ("its lead is not heard", format!("if it is cut off it decides on by itself; {replace}")),
+        _ => (
+            "its lead is not heard",
+            format!(
+                "if it is cut off it decides on by itself; {replace}; if all of it is: `codeco cluster forget {name}`"
+            ),
+        ),
     };
     Some(finding(place, "lead", Verdict::Failed, found.to_owned(), next))
 }

@@ -1,25 +1,25 @@
-//! From what the hub knows to what people read.
+//! Applications and their replicas as people read them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_placement::home::{App, Home, HomeReplica, Progress};
+use codeco_protocol::api::{
+    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView,
+    ServiceView, UsedEnergy, rfc3339,
+};
+use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, Liveness, ReplicaFact};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
+use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::units::{BootTime, MicroJoules, WallTime};
+
+use super::places::liveness;
 use crate::clock::wall_now;
 use crate::evidence::profile_of;
 use crate::fabric::Commons;
-use codeco_placement::home::{App, Home, HomeReplica, Progress};
-use codeco_protocol::api::{
-    AppPhase, AppView, ChannelView, ClusterStatus, ClusterView, Condition, ConditionStatus, ElectorateView,
-    EnergyView, NodeStatus, NodeView, ReplicaPhase, ReplicaView, ServiceView, UsedEnergy, VoterView,
-};
-use codeco_protocol::gossip::{
-    APPS_METERED_MAX, BrakeFact, ElectorateFact, EnergySource, Liveness, ReplicaFact, View,
-};
-use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{HeldPhase, NodeFacts, RunPhase};
-use codeco_protocol::resources::Resources;
-use codeco_protocol::units::{BootTime, MicroJoules, WallTime};
 
 /// What is said of a replica about which no cluster has answered yet.
 pub const ASKING_FOR_BIDS: &str = "asking clusters for bids";
+const FURTHER_COPY: &str = "a further copy of this replica";
 /// A view older than this is stale: its owner's heartbeat is late.
 const STALE_MS: u64 = 3_500;
 
@@ -138,7 +138,9 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             .iter()
             .find(|copy| accepted.is_some_and(|(.., token)| copy.fact.token == *token))
             .or_else(|| list.first());
-        rows.push(main_row(snapshot, service, *index, replica, main));
+        let mut row = main_row(snapshot, service, *index, replica, main);
+        note_end(&snapshot.app, replica, main.is_some(), &mut row);
+        rows.push(row);
         for copy in list.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token)) {
             let mut row = copy_row(snapshot, service, *index, copy);
             if copy.liveness != Liveness::Alive && row.ready {
@@ -146,11 +148,28 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
                 row.ready = false;
                 row.phase = ReplicaPhase::Unknown;
             }
-            row.message = join("a further copy of this replica", &row.message);
+            row.message = join(FURTHER_COPY, &row.message);
             rows.push(row);
         }
     }
     rows
+}
+
+/// A job stays finished whatever has become of its node. One with a schedule says when it runs next.
+fn note_end(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaView) {
+    let rests =
+        replica.mandate.as_ref().is_some_and(|held| held.run == Some(RunPhase::Finished) && !held.recalling);
+    let service = app.spec.services.iter().find(|service| service.name == row.service).filter(|_| rests);
+    let next = service.and_then(|service| service.spec.schedule()?.next_after(wall_now()));
+    if !app.deleting && !row.ready && (next.is_some() || app.has_finished(&row.service, row.index)) {
+        (row.phase, row.stale) = (ReplicaPhase::Finished, false);
+        // A drained node has nothing of it any more.
+        row.node = row.node.take().filter(|_| has_copy);
+        row.message = next.map_or_else(
+            || "it has done its work".to_owned(),
+            |next| format!("its next run is at {}", rfc3339(next)),
+        );
+    }
 }
 
 /// Whether a node that is not ready for these reasons has lost what keeps account of its replicas: what it last said of
@@ -159,6 +178,15 @@ pub(in crate::acm) fn blind(not_ready: &str) -> Option<String> {
     let lost = ["/ledger is given up on", "/workloads is given up on"];
     let of_account = |reason: &&str| lost.iter().any(|end| reason.ends_with(end));
     not_ready.split("; ").find(of_account).map(ToOwned::to_owned)
+}
+
+/// The reason for which a replica is not ready. Its node has none to give while nothing has failed.
+fn reason_of(row: &ReplicaView) -> &str {
+    if row.message.is_empty() {
+        "it has not started yet, or its probes have not passed"
+    } else {
+        &row.message
+    }
 }
 
 fn join(first: &str, second: &str) -> String {
@@ -189,13 +217,14 @@ fn main_row(
         row.message =
             format!("waiting for cluster {} to give mandate {} back", mandate.cluster, mandate.id.0);
     } else if let Some((_, node, token)) = &mandate.accepted {
-        row.node = Some(node.clone());
-        row.token = Some(token.to_string());
+        row.node = mandate.node().cloned();
+        row.token = mandate.node().map(|_| token.to_string());
         match mandate.run {
             Some(run) => {
                 row.phase = running(run);
                 row.ready = row.phase == ReplicaPhase::Running;
-                row.message = format!("in the words of the lead of {}", mandate.cluster);
+                row.message =
+                    format!("as the lead of {} says; its node has not been heard on it", mandate.cluster);
             }
             None => {
                 row.phase = ReplicaPhase::Unknown;
@@ -279,19 +308,26 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
 /// An application with its status.
 pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Copies) -> AppView {
     let app = &snapshot.app;
-    let wanted: u32 = app.spec.services.iter().map(|service| service.replicas).sum();
+    let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
+    // A replica serves also by the copy that its next one is to replace.
     let ready_of = |service: &ServiceName| {
-        count(rows.iter().filter(|row| row.service == *service && row.ready && !is_copy(row)))
+        let serving =
+            rows.iter().filter(|row| row.service == *service && row.ready && app.wants(service, row.index));
+        count(serving.map(|row| row.index).collect::<BTreeSet<_>>().into_iter())
     };
     let ready: u32 =
-        app.spec.services.iter().map(|service| ready_of(&service.name).min(service.replicas)).sum();
+        app.spec.services.iter().map(|service| ready_of(&service.name).min(app.count_wanted(service))).sum();
+    let is_done = |row: &&ReplicaView| {
+        row.phase == ReplicaPhase::Finished && !is_copy(row) && app.wants(&row.service, row.index)
+    };
+    let finished = count(rows.iter().filter(is_done));
     let mut clusters: Vec<ClusterName> = rows.iter().filter_map(|row| row.cluster.clone()).collect();
     clusters.sort();
     clusters.dedup();
     let accepted = |key: &(ServiceName, u32), replica: &HomeReplica| {
         let generation = app.spec.services.iter().find(|s| s.name == key.0).map(|s| s.spec.generation);
         let promised = replica.mandate.as_ref().and_then(|m| m.accepted.as_ref()).map(|(g, ..)| *g);
-        !app.wants(&key.0, key.1) || promised >= generation
+        !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || promised >= generation
     };
     let settled = app.replicas.iter().all(|(key, replica)| accepted(key, replica));
     AppView {
@@ -300,17 +336,18 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         uid: snapshot.uid,
         generation: app.generation,
         observed_generation: if settled { app.generation } else { app.generation - 1 },
-        phase: phase(app, rows, wanted, ready),
+        phase: phase(app, rows, wanted, ready + finished),
         profile: profile_of(app.spec.context.profile),
         replicas_wanted: wanted,
         replicas_ready: ready,
+        replicas_finished: finished,
         clusters,
         created_at: app.created,
         home: snapshot.home.clone(),
         durable_on: 1 + count(app.keepers()),
         conditions: {
-            let mut conditions = conditions(rows, wanted, ready);
-            conditions.extend(changing(&snapshot.changes, rows));
+            let mut conditions = conditions(rows, wanted, ready, finished);
+            conditions.extend(changing(app, &snapshot.changes, rows));
             conditions
         },
         services: app
@@ -319,8 +356,8 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
             .iter()
             .map(|service| ServiceView {
                 name: service.name.clone(),
-                replicas_wanted: service.replicas,
-                replicas_ready: ready_of(&service.name).min(service.replicas),
+                replicas_wanted: app.count_wanted(service),
+                replicas_ready: ready_of(&service.name).min(app.count_wanted(service)),
                 resources: service.spec.resources.clone(),
                 partition_policy: service.spec.partition.into(),
             })
@@ -346,10 +383,10 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
 }
 
 fn is_copy(row: &ReplicaView) -> bool {
-    row.mandate.is_none()
+    row.message.starts_with(FURTHER_COPY) || (row.mandate.is_none() && row.phase != ReplicaPhase::Finished)
 }
 
-fn count<T>(items: impl Iterator<Item = T>) -> u32 {
+pub(super) fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
 
@@ -360,7 +397,9 @@ fn phase(app: &App, rows: &[ReplicaView], wanted: u32, ready: u32) -> AppPhase {
         AppPhase::Deleting
     } else if ready >= wanted {
         AppPhase::Running
-    } else if any(&[P::Lost, P::Failed, P::Unknown, P::Finished]) {
+    } else if any(&[P::Lost, P::Failed, P::Unknown])
+        || rows.iter().any(|row| row.phase == P::Starting && row.restarts > 0)
+    {
         AppPhase::Degraded
     } else if rows.iter().all(|row| row.phase == P::Pending) {
         AppPhase::Pending
@@ -370,7 +409,11 @@ fn phase(app: &App, rows: &[ReplicaView], wanted: u32, ready: u32) -> AppPhase {
 }
 
 /// Services that are being changed or drained, and what they wait for.
-fn changing(changes: &[(ServiceName, Progress)], rows: &[ReplicaView]) -> Option<Condition> {
+fn changing(app: &App, changes: &[(ServiceName, Progress)], rows: &[ReplicaView]) -> Option<Condition> {
+    let stalled = |service: &ServiceName| {
+        rows.iter()
+            .find(|row| row.service == *service && Some(row.index) == app.stalled(service) && !is_copy(row))
+    };
     let told: Vec<String> = changes
         .iter()
         .filter(|(_, progress)| progress.is_under_way())
@@ -383,20 +426,33 @@ fn changing(changes: &[(ServiceName, Progress)], rows: &[ReplicaView]) -> Option
             if !p.waiting.is_empty() {
                 text += &format!("; wait until those are ready: {}", list(&p.waiting));
             }
+            if let Some(row) = stalled(service) {
+                text += &format!(
+                    "; it goes no further, because {service}-{} does not get ready: {}",
+                    row.index,
+                    reason_of(row)
+                );
+            }
             text
         })
         .collect();
     (!told.is_empty()).then(|| Condition {
         kind: "Progressing".into(),
         status: ConditionStatus::True,
-        reason: "Replacing".into(),
+        reason: if changes.iter().any(|(service, _)| stalled(service).is_some()) {
+            "Stalled"
+        } else {
+            "Replacing"
+        }
+        .into(),
         message: told.join("; "),
         last_transition_time: rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now),
     })
 }
 
-fn conditions(rows: &[ReplicaView], wanted: u32, ready: u32) -> Vec<Condition> {
-    let unplaced: Vec<&ReplicaView> = rows.iter().filter(|row| row.token.is_none()).collect();
+fn conditions(rows: &[ReplicaView], wanted: u32, ready: u32, finished: u32) -> Vec<Condition> {
+    let open = || rows.iter().filter(|row| row.phase != ReplicaPhase::Finished);
+    let unplaced: Vec<&ReplicaView> = open().filter(|row| row.token.is_none()).collect();
     let since = |rows: &[&ReplicaView]| rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now);
     let all: Vec<&ReplicaView> = rows.iter().collect();
     let placed = Condition {
@@ -415,7 +471,8 @@ fn conditions(rows: &[ReplicaView], wanted: u32, ready: u32) -> Vec<Condition> {
         },
         last_transition_time: since(&all),
     };
-    let missing = rows.iter().find(|row| !row.ready && !is_copy(row));
+    let wanted = wanted.saturating_sub(finished);
+    let missing = open().find(|row| !row.ready && !is_copy(row));
     let is_ready = Condition {
         kind: "Ready".into(),
         status: if ready >= wanted { ConditionStatus::True } else { ConditionStatus::False },
@@ -424,190 +481,16 @@ fn conditions(rows: &[ReplicaView], wanted: u32, ready: u32) -> Vec<Condition> {
             Some(row) if ready < wanted => {
                 format!(
                     "{ready} of {wanted} replicas are ready; {}-{} is {:?}: {}",
-                    row.service, row.index, row.phase, row.message
+                    row.service,
+                    row.index,
+                    row.phase,
+                    reason_of(row)
                 )
             }
+            _ if finished > 0 => format!("{ready} of {wanted} replicas are ready, {finished} have finished"),
             _ => format!("{ready} of {wanted} replicas are ready"),
         },
         last_transition_time: since(&all),
     };
     vec![placed, is_ready]
-}
-
-/// What is believed of a member; of this very one there is no doubt.
-fn liveness(commons: &Commons, view: &View) -> Option<Liveness> {
-    if view.identity == commons.own { Some(Liveness::Alive) } else { commons.liveness(view.identity.id) }
-}
-
-/// A node in its own words, and how fresh they are.
-pub(super) fn node_view(commons: &Commons, view: &View, now: BootTime) -> Option<NodeView> {
-    let cluster = view.identity.cluster()?.clone();
-    let member = view.member()?;
-    let name = NodeName::new(member.name.clone()).ok()?;
-    let age_ms = view.age(now).0 / 1_000;
-    let liveness = liveness(commons, view);
-    let status = match liveness {
-        Some(Liveness::Alive | Liveness::Suspect) if member.cut_off => NodeStatus::CutOff,
-        Some(Liveness::Alive | Liveness::Suspect) if member.node.is_none() => NodeStatus::Joining,
-        Some(Liveness::Alive | Liveness::Suspect) if member.not_ready.is_none() => NodeStatus::Ready,
-        Some(Liveness::Alive | Liveness::Suspect) => NodeStatus::NotReady,
-        Some(Liveness::Dead | Liveness::Left) | None => NodeStatus::Unknown,
-    };
-    let facts = member.node.as_ref();
-    let (capacity, free) = facts.map_or_else(
-        || (Resources::default(), Resources::default()),
-        |facts| (facts.capacity.clone(), facts.free.clone()),
-    );
-    let ready = status == NodeStatus::Ready;
-    let message = match (&member.not_ready, status) {
-        (_, NodeStatus::Unknown) => format!("has not been heard for {} s", age_ms / 1_000),
-        (Some(why), _) => why.clone(),
-        (None, _) => "holds a lease of its lead".into(),
-    };
-    let mut conditions = vec![Condition {
-        kind: "Ready".into(),
-        status: match status {
-            NodeStatus::Ready => ConditionStatus::True,
-            NodeStatus::Unknown => ConditionStatus::Unknown,
-            _ => ConditionStatus::False,
-        },
-        reason: format!("{status:?}"),
-        message,
-        last_transition_time: member.started,
-    }];
-    let expired = member.certificate_expires < wall_now();
-    if expired {
-        conditions.push(Condition {
-            kind: "CertificateExpired".into(),
-            status: ConditionStatus::True,
-            reason: "RenewOnly".into(),
-            message: "its certificate has expired: it may only renew it".into(),
-            last_transition_time: member.certificate_expires,
-        });
-    }
-    conditions.extend(super::certs::conditions(commons, view));
-    conditions.extend(facts.and_then(|facts| upkeep(facts, &cluster, member.started)));
-    Some(NodeView {
-        name,
-        cluster,
-        id: view.identity.id,
-        ready,
-        status,
-        lead: member.lead == Some(view.identity.id),
-        used: capacity.minus(&free),
-        capacity,
-        free,
-        replicas: count(view.replicas()),
-        version: member.version.clone(),
-        incarnation: facts.map(|facts| facts.incarnation),
-        certificate_expires: Some(member.certificate_expires),
-        address: member.address.map(|address| address.to_string()),
-        age_ms,
-        conditions,
-        labels: facts.map(|facts| facts.labels.iter().cloned().collect()).unwrap_or_default(),
-        facts: crate::mdm::fact_views(view, now),
-    })
-}
-
-/// An operator's order that keeps work from a node.
-fn upkeep(facts: &NodeFacts, cluster: &ClusterName, since: WallTime) -> Option<Condition> {
-    let kind = if facts.draining { "Draining" } else { "Cordoned" };
-    facts.cordoned.then(|| ordered(kind, &format!("{cluster}/{}", facts.name), since))
-}
-
-/// The condition of a place that takes no work until it is uncordoned.
-pub(super) fn ordered(kind: &str, place: &str, since: WallTime) -> Condition {
-    Condition {
-        kind: kind.into(),
-        status: ConditionStatus::True,
-        reason: "OrderedByOperator".into(),
-        message: format!("it takes no new work until `codeco uncordon {place}`"),
-        last_transition_time: since,
-    }
-}
-
-/// Clusters: those whose lead describes them, and those of which only nodes are known.
-pub(super) fn cluster_views(commons: &Commons, nodes: &[NodeView], now: BootTime) -> Vec<ClusterView> {
-    let mut rows: BTreeMap<ClusterName, ClusterView> = BTreeMap::new();
-    let own = commons.own_view(now);
-    commons.with_views(|views| {
-        for view in views.iter().chain(std::iter::once(&own)) {
-            let Some(fact) = view.cluster() else { continue };
-            if view.identity.cluster() != Some(&fact.cluster)
-                || rows.get(&fact.cluster).is_some_and(|known| known.term >= fact.term.number)
-            {
-                continue;
-            }
-            let alive = matches!(liveness(commons, view), Some(Liveness::Alive | Liveness::Suspect));
-            let status = match (alive, fact.ready && fact.nodes_ready == fact.nodes) {
-                (false, _) => ClusterStatus::NoLead,
-                (true, true) => ClusterStatus::Ready,
-                (true, false) => ClusterStatus::Degraded,
-            };
-            rows.insert(
-                fact.cluster.clone(),
-                ClusterView {
-                    name: fact.cluster.clone(),
-                    lead: Some(fact.lead.clone()),
-                    term: fact.term.number,
-                    electorate: view.electorate().map(|electorate| electorate_view(electorate, nodes)),
-                    nodes_ready: fact.nodes_ready,
-                    nodes: fact.nodes,
-                    capacity: fact.capacity.clone(),
-                    free: fact.free.clone(),
-                    replicas: fact.mandates,
-                    status,
-                    conditions: view.brake().map(|brake| braked(&fact.cluster, brake)).into_iter().collect(),
-                    age_ms: view.age(now).0 / 1_000,
-                },
-            );
-        }
-    });
-    for node in nodes {
-        rows.entry(node.cluster.clone()).or_insert_with(|| ClusterView {
-            name: node.cluster.clone(),
-            lead: None,
-            term: 0,
-            electorate: None,
-            nodes_ready: 0,
-            nodes: 0,
-            capacity: Resources::default(),
-            free: Resources::default(),
-            replicas: 0,
-            status: ClusterStatus::NoLead,
-            conditions: Vec::new(),
-            age_ms: node.age_ms,
-        });
-    }
-    // No lead counts them, or its count is the past.
-    for row in rows.values_mut().filter(|row| row.status == ClusterStatus::NoLead) {
-        let own = || nodes.iter().filter(|node| node.cluster == row.name);
-        (row.nodes_ready, row.nodes) = (count(own().filter(|node| node.ready)), row.nodes.max(count(own())));
-    }
-    rows.into_values().collect()
-}
-
-fn braked(cluster: &ClusterName, fact: &BrakeFact) -> Condition {
-    Condition {
-        kind: "Braked".into(),
-        status: ConditionStatus::True,
-        reason: "MostNodesMissing".into(),
-        message: format!(
-            "{} of {} nodes went missing at once: {} replicas wait for them, until enough are back or an operator says \
-             `codeco brake release {cluster}`",
-            fact.missing, fact.of, fact.held
-        ),
-        last_transition_time: fact.since,
-    }
-}
-
-fn electorate_view(fact: &ElectorateFact, nodes: &[NodeView]) -> ElectorateView {
-    let name = |id| nodes.iter().find(|node| node.id == id).map(|node| node.name.to_string());
-    let voters = fact.voters.iter().map(|voter| VoterView {
-        node: name(voter.member).unwrap_or_else(|| voter.member.to_string()),
-        incarnation: voter.life,
-        witness: voter.witness,
-        answers: voter.answers,
-    });
-    ElectorateView { version: fact.version, voters: voters.collect() }
 }

@@ -64,7 +64,7 @@ impl FromStr for ApiRole {
 /// The weakest role that may do this. What is not named here needs an admin.
 #[must_use]
 pub fn needed_role(method: &Method, path: &str) -> ApiRole {
-    if path == "/api/v1/manifests" {
+    if path == "/api/v1/manifests" || path.starts_with("/api/v1/history/") {
         // Values of variables may be passwords.
         ApiRole::Operator
     } else if matches!(*method, Method::GET | Method::HEAD) {
@@ -176,6 +176,10 @@ mod tests {
             (Method::HEAD, "/api/v1/nodes", Viewer),
             (Method::POST, "/api/v1/apps", Operator),
             (Method::DELETE, "/api/v1/apps/default/a", Operator),
+            (Method::GET, "/api/v1/history/default/a", Operator),
+            (Method::POST, "/api/v1/apps/default/a/restart", Operator),
+            (Method::POST, "/api/v1/exec/default/a/s/0", Admin),
+            (Method::POST, "/api/v1/clusters/edge-1/forget", Admin),
             (Method::GET, "/api/v1/links", Viewer),
             (Method::GET, "/api/v1/doctor", Viewer),
             (Method::POST, "/api/v1/nodes/edge-1/a/forget", Operator),

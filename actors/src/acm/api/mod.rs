@@ -31,8 +31,8 @@ pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, Refusals, Refused};
 pub use requests::{
     ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultPeers, FaultRequest, FaultWish,
     ForgetRequest, Forgotten, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX, MoveView, NewApiToken,
-    PanicRequest, RebalanceQuery, RebalanceView, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN,
-    TailQuery, TermView, TokenRequest, UpkeepRequest, UpkeepWish, VersionView,
+    PanicRequest, RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX,
+    TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest, UpkeepRequest, UpkeepWish, VersionView,
 };
 pub use server::{ApiServer, tls_config};
 pub use tokens::{ApiTokens, ApiTokensError, Bearer, TOKENS_MAX, api_tokens};

@@ -79,6 +79,16 @@ pub struct TailQuery {
     pub container: Option<String>,
     /// At most so many bytes from the end.
     pub tail_bytes: Option<u32>,
+    /// Asks for an answer that begins with a line with a mark: the mark of the last answer, or empty for the first.
+    pub after: Option<String>,
+}
+
+/// The part of an application to restart.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct RestartRequest {
+    /// One service; absent is all.
+    pub service: Option<codeco_protocol::ids::ServiceName>,
 }
 
 /// How far to look for better places.

@@ -10,10 +10,11 @@ use axum::routing::{delete, get, post};
 use axum::{Json, Router, middleware};
 use codeco_placement::ledger::Upkeep;
 use codeco_protocol::api::{
-    CaView, CodecoApp, DoctorView, List, PlanView, RevokedView, codes, load_manifests,
+    CaView, CodecoApp, DoctorView, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
+    load_manifests,
 };
 use codeco_protocol::identity::{Invitation, MEMBERS_PER_TOKEN_MAX};
-use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, ServiceName};
+use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use codeco_protocol::text;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -23,12 +24,12 @@ use super::refusals::{RefusalReason, Refused};
 use super::requests::{
     ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest, Forgotten,
     LostView, MOVES_DEFAULT, MOVES_MAX, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView,
-    RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery, TokenRequest, UpkeepRequest,
-    UpkeepWish, VersionView,
+    RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery, TokenRequest,
+    UpkeepRequest, UpkeepWish, VersionView,
 };
 use super::server::Shared;
 use super::tokens::ApiTokensError;
-use crate::acm::fleet::{ApiError, Applied, Filter, LogQuery, NewToken};
+use crate::acm::fleet::{ApiError, Applied, Filter, LogQuery, NewToken, ReplicaName};
 
 /// Bytes of a log when nobody says how many.
 const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
@@ -36,10 +37,13 @@ const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
 const TAIL_BYTES_MAX: u32 = 4 << 20;
 /// Most applications of one request: each takes a round of bids, and a request has a deadline.
 const APPS_PER_REQUEST_MAX: usize = 64;
+/// Longest command for a replica: it must fit one question to its node.
+const COMMAND_BYTES_MAX: usize = 12 << 10;
 /// Most characters of a file's name that are repeated in messages.
 const FILE_NAME_MAX: usize = 200;
 
 type Ask = Result<Query<Filter>, axum::extract::rejection::QueryRejection>;
+type Named<T> = Result<Path<T>, axum::extract::rejection::PathRejection>;
 type Reply<T> = Result<Json<T>, ApiError>;
 
 macro_rules! lists {
@@ -81,6 +85,10 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/clusters/{cluster}/rebalance", get(rebalance_plan).post(rebalance))
         .route("/api/v1/clusters/{cluster}/electorate", post(electorate))
         .route("/api/v1/apps/{namespace}/{name}", delete(remove))
+        .route("/api/v1/apps/{namespace}/{name}/restart", post(restart))
+        .route("/api/v1/history/{namespace}/{name}", get(history))
+        .route("/api/v1/exec/{namespace}/{app}/{service}/{index}", post(exec))
+        .route("/api/v1/clusters/{cluster}/forget", post(forget_cluster))
         .route("/api/v1/homes/{namespace}/{name}", post(take_over))
         .route("/api/v1/logs/{namespace}/{app}/{service}/{index}", get(logs))
         .route("/api/v1/tokens", post(token))
@@ -104,6 +112,10 @@ fn filter(ask: Ask) -> Result<Filter, ApiError> {
         .map_err(|rejection| ApiError::invalid(format!("the query is wrong: {rejection}")).next(fields))
 }
 
+fn named<T>(path: Named<T>) -> Result<T, ApiError> {
+    path.map(|Path(names)| names).map_err(|e| ApiError::invalid(e.body_text()))
+}
+
 async fn version() -> Json<VersionView> {
     Json(VersionView { version: env!("CARGO_PKG_VERSION").to_owned(), api: "v1".to_owned() })
 }
@@ -121,10 +133,10 @@ async fn plan(State(shared): State<Arc<Shared>>, request: Request) -> Reply<Vec<
 
 async fn node_upkeep(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<(ClusterName, NodeName)>, axum::extract::rejection::PathRejection>,
+    path: Named<(ClusterName, NodeName)>,
     request: Request,
 ) -> Reply<serde_json::Value> {
-    let Path((cluster, node)) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let (cluster, node) = named(path)?;
     let wish: UpkeepRequest = read_json(&shared, request).await?;
     let upkeep = match wish.upkeep {
         UpkeepWish::Open => Upkeep::Open,
@@ -137,29 +149,29 @@ async fn node_upkeep(
 
 async fn forget(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<(ClusterName, NodeName)>, axum::extract::rejection::PathRejection>,
+    path: Named<(ClusterName, NodeName)>,
     request: Request,
 ) -> Reply<Forgotten> {
-    let Path((cluster, node)) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let (cluster, node) = named(path)?;
     let ForgetRequest { force } = read_json(&shared, request).await?;
     Ok(Json(Forgotten { warnings: shared.fleet.forget_node(cluster, node, force).await? }))
 }
 
 async fn leave(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<(ClusterName, NodeName)>, axum::extract::rejection::PathRejection>,
+    path: Named<(ClusterName, NodeName)>,
 ) -> Reply<serde_json::Value> {
-    let Path((cluster, node)) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let (cluster, node) = named(path)?;
     shared.fleet.leave_node(cluster, node).await?;
     Ok(Json(serde_json::json!({})))
 }
 
 async fn cluster_upkeep(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<ClusterName>, axum::extract::rejection::PathRejection>,
+    path: Named<ClusterName>,
     request: Request,
 ) -> Reply<serde_json::Value> {
-    let Path(cluster) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let cluster = named(path)?;
     let wish: UpkeepRequest = read_json(&shared, request).await?;
     let drained = match wish.upkeep {
         UpkeepWish::Open => false,
@@ -174,27 +186,21 @@ async fn cluster_upkeep(
     Ok(Json(serde_json::json!({})))
 }
 
-async fn cluster_lost(
-    State(shared): State<Arc<Shared>>,
-    path: Result<Path<ClusterName>, axum::extract::rejection::PathRejection>,
-) -> Reply<LostView> {
-    let Path(cluster) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+async fn cluster_lost(State(shared): State<Arc<Shared>>, path: Named<ClusterName>) -> Reply<LostView> {
+    let cluster = named(path)?;
     let replicas = shared.fleet.cluster_lost(cluster.clone()).await?;
     Ok(Json(LostView { cluster, replicas }))
 }
 
-async fn brake_release(
-    State(shared): State<Arc<Shared>>,
-    path: Result<Path<ClusterName>, axum::extract::rejection::PathRejection>,
-) -> Reply<BrakeView> {
-    let Path(cluster) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+async fn brake_release(State(shared): State<Arc<Shared>>, path: Named<ClusterName>) -> Reply<BrakeView> {
+    let cluster = named(path)?;
     Ok(Json(shared.fleet.release_brake(cluster).await?))
 }
 
 /// Better places, without changing anything.
 async fn rebalance_plan(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<ClusterName>, axum::extract::rejection::PathRejection>,
+    path: Named<ClusterName>,
     query: Result<Query<RebalanceQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Reply<RebalanceView> {
     look_for_better_places(&shared, path, query, false).await
@@ -203,7 +209,7 @@ async fn rebalance_plan(
 /// Better places, and the way there is begun.
 async fn rebalance(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<ClusterName>, axum::extract::rejection::PathRejection>,
+    path: Named<ClusterName>,
     query: Result<Query<RebalanceQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Reply<RebalanceView> {
     look_for_better_places(&shared, path, query, true).await
@@ -211,11 +217,11 @@ async fn rebalance(
 
 async fn look_for_better_places(
     shared: &Shared,
-    path: Result<Path<ClusterName>, axum::extract::rejection::PathRejection>,
+    path: Named<ClusterName>,
     query: Result<Query<RebalanceQuery>, axum::extract::rejection::QueryRejection>,
     apply: bool,
 ) -> Reply<RebalanceView> {
-    let Path(cluster) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let cluster = named(path)?;
     let Query(RebalanceQuery { moves }) = query
         .map_err(|e| ApiError::invalid(format!("the query is wrong: {e}")).next("moves is understood"))?;
     let moves = moves.unwrap_or(MOVES_DEFAULT);
@@ -227,10 +233,10 @@ async fn look_for_better_places(
 
 async fn electorate(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<ClusterName>, axum::extract::rejection::PathRejection>,
+    path: Named<ClusterName>,
     request: Request,
 ) -> Reply<serde_json::Value> {
-    let Path(cluster) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let cluster = named(path)?;
     let ElectorateRequest { with } = read_json(&shared, request).await?;
     shared.fleet.replace_electorate(cluster, with).await?;
     Ok(Json(serde_json::json!({})))
@@ -262,34 +268,84 @@ async fn read_manifests(shared: &Arc<Shared>, request: Request) -> Result<Vec<Co
 
 async fn remove(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<(Namespace, AppName)>, axum::extract::rejection::PathRejection>,
+    path: Named<(Namespace, AppName)>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let Path((namespace, name)) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let (namespace, name) = named(path)?;
     shared.fleet.delete(namespace, name).await?;
     Ok((StatusCode::ACCEPTED, Json(serde_json::json!({}))))
 }
 
+async fn restart(
+    State(shared): State<Arc<Shared>>,
+    path: Named<(Namespace, AppName)>,
+    request: Request,
+) -> Reply<Applied> {
+    let (namespace, name) = named(path)?;
+    let RestartRequest { service } = read_json(&shared, request).await?;
+    Ok(Json(shared.fleet.restart(namespace, name, service).await?))
+}
+
+async fn history(
+    State(shared): State<Arc<Shared>>,
+    path: Named<(Namespace, AppName)>,
+) -> Reply<List<RevisionView>> {
+    let (namespace, name) = named(path)?;
+    Ok(Json(shared.fleet.history(namespace, name).await?))
+}
+
+async fn exec(
+    State(shared): State<Arc<Shared>>,
+    path: Named<ReplicaName>,
+    request: Request,
+) -> Reply<ExecView> {
+    let replica = named(path)?;
+    let step = read_json(&shared, request).await?;
+    if let ExecStep::Command(words) = &step {
+        let len: usize = words.iter().map(|word| word.len() + 3).sum();
+        if !(1..=COMMAND_BYTES_MAX).contains(&len) {
+            return Err(ApiError::invalid(format!(
+                "the command has {len} bytes, expected 1 to {COMMAND_BYTES_MAX}"
+            )));
+        }
+        tracing::info!(?replica, program = words.first(), "a command is run in a replica");
+    }
+    Ok(Json(shared.fleet.exec(replica, step).await?))
+}
+
+async fn forget_cluster(State(shared): State<Arc<Shared>>, path: Named<ClusterName>) -> Reply<Forgotten> {
+    Ok(Json(Forgotten { warnings: shared.fleet.forget_cluster(named(path)?).await? }))
+}
+
 async fn take_over(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<(Namespace, AppName)>, axum::extract::rejection::PathRejection>,
+    path: Named<(Namespace, AppName)>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let Path((namespace, name)) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let (namespace, name) = named(path)?;
     shared.fleet.take_over(namespace, name).await?;
     Ok(Json(serde_json::json!({})))
 }
 
 async fn logs(
     State(shared): State<Arc<Shared>>,
-    path: Result<Path<(Namespace, AppName, ServiceName, u32)>, axum::extract::rejection::PathRejection>,
+    path: Named<ReplicaName>,
     tail: Result<Query<TailQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let Path((namespace, app, service, index)) = path.map_err(|e| ApiError::invalid(e.body_text()))?;
+    let (namespace, app, service, index) = named(path)?;
     let Query(tail) = tail.map_err(|e| {
-        ApiError::invalid(format!("the query is wrong: {e}")).next("container and tailBytes are understood")
+        ApiError::invalid(format!("the query is wrong: {e}"))
+            .next("container, tailBytes and after are understood")
     })?;
     let tail_bytes = tail.tail_bytes.unwrap_or(TAIL_BYTES_DEFAULT).min(TAIL_BYTES_MAX);
     let query = LogQuery { namespace, app, service, index, container: tail.container, tail_bytes };
-    let bytes = shared.fleet.logs(query).await?;
+    let bytes = match tail.after {
+        None => shared.fleet.logs(query).await?,
+        Some(mark) => {
+            let after = (!mark.is_empty()).then(|| mark.parse()).transpose();
+            let after =
+                after.map_err(|_| ApiError::invalid("after is no mark of an earlier answer".to_owned()))?;
+            shared.fleet.follow_logs(query, after).await?
+        }
+    };
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes))
 }
 

@@ -231,8 +231,20 @@ spec:
                         nullable: true
                         type: integer
                     type: object
+                  each:
+                    description: One replica for each matching node or cluster, in place of `replicas`.
+                    enum:
+                    - node
+                    - cluster
+                    - ''
+                    nullable: true
+                    type: string
                   lostAfter:
                     description: How long a silent cluster keeps its right to a replica; unset is for ever.
+                    nullable: true
+                    type: string
+                  minReady:
+                    description: Time that a copy must have run well to count as ready; unset is a moment without a probe, and none with one.
                     nullable: true
                     type: string
                   nodeSelector:
@@ -270,6 +282,10 @@ spec:
                       type: string
                     nullable: true
                     type: array
+                  schedule:
+                    description: Times at which a job runs, as in a crontab, in UTC.
+                    nullable: true
+                    type: string
                   services:
                     additionalProperties:
                       description: Where replicas may run, and what a partition may cost.
@@ -298,8 +314,20 @@ spec:
                               nullable: true
                               type: integer
                           type: object
+                        each:
+                          description: One replica for each matching node or cluster, in place of `replicas`.
+                          enum:
+                          - node
+                          - cluster
+                          - ''
+                          nullable: true
+                          type: string
                         lostAfter:
                           description: How long a silent cluster keeps its right to a replica; unset is for ever.
+                          nullable: true
+                          type: string
+                        minReady:
+                          description: Time that a copy must have run well to count as ready; unset is a moment without a probe, and none with one.
                           nullable: true
                           type: string
                         nodeSelector:
@@ -337,6 +365,10 @@ spec:
                             type: string
                           nullable: true
                           type: array
+                        schedule:
+                          description: Times at which a job runs, as in a crontab, in UTC.
+                          nullable: true
+                          type: string
                         spread:
                           description: How close together copies may be.
                           nullable: true
@@ -356,6 +388,14 @@ spec:
                               minimum: 0
                               nullable: true
                               type: integer
+                          type: object
+                        values:
+                          additionalProperties:
+                            additionalProperties:
+                              type: string
+                            type: object
+                          description: 'Variables by place: `CLUSTER`, or with `each: node` also `CLUSTER/NODE`.'
+                          nullable: true
                           type: object
                       type: object
                     description: Rules by service name.
@@ -379,6 +419,14 @@ spec:
                         minimum: 0
                         nullable: true
                         type: integer
+                    type: object
+                  values:
+                    additionalProperties:
+                      additionalProperties:
+                        type: string
+                      type: object
+                    description: 'Variables by place: `CLUSTER`, or with `each: node` also `CLUSTER/NODE`.'
+                    nullable: true
                     type: object
                 type: object
               qosClass:

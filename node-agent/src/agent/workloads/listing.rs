@@ -5,10 +5,11 @@ use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::token::Token;
+use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::Workloads;
-use crate::runtime::{ReplicaPhase, RunningReplica};
+use crate::runtime::{ReplicaPhase, RunningReplica, boot_now};
 
 impl Workloads {
     /// What the ledger is told at its start: what runs, and how it fares.
@@ -19,7 +20,13 @@ impl Workloads {
         let mut inputs = vec![LedgerInput::Listed(kept.iter().map(|r| r.workload.clone()).collect())];
         for replica in kept {
             let (id, token) = (replica.workload.replica.clone(), replica.workload.token);
+            self.prepare(&replica.workload).await;
+            let mut is_tried = false;
             self.note(&id, token, |run| {
+                if replica.phase == ReplicaPhase::Running && run.trial.until.is_none() {
+                    run.trial.until = trial_end(replica, run.trial.span, self.runtime.moment());
+                }
+                is_tried = run.trial.until.is_some();
                 run.pid = replica.pid;
                 run.restarts = replica.restarts;
                 if let ReplicaPhase::Failed { message } = &replica.phase {
@@ -27,13 +34,14 @@ impl Workloads {
                 }
             });
             let fact = match replica.phase {
-                ReplicaPhase::Running => RuntimeFact::Ready,
+                ReplicaPhase::Running if !is_tried => RuntimeFact::Ready,
                 ReplicaPhase::Finished => RuntimeFact::Finished,
                 ReplicaPhase::Failed { .. } => RuntimeFact::Failed,
                 _ => RuntimeFact::Starting,
             };
             inputs.push(LedgerInput::Runtime { replica: id, token, fact });
         }
+        self.on_trial.notify_one();
         for ended in running.iter().filter(|r| r.phase == ReplicaPhase::LeaseExpired) {
             let (replica, token) = (ended.workload.replica.clone(), ended.workload.token);
             inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
@@ -54,6 +62,18 @@ impl Workloads {
     pub(super) async fn left_behind(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         if self.wanted.gate_of(replica, token).is_some() { None } else { self.left(replica, token).await }
     }
+}
+
+/// The end of the trial of a copy that an earlier agent has started. One that has been restarted may be between two crashes;
+/// the age of a pod is not known.
+fn trial_end(replica: &RunningReplica, span: Micros, moment: Micros) -> Option<BootTime> {
+    let now = boot_now();
+    let until = if replica.restarts > 0 {
+        Some(now + span.min(moment))
+    } else {
+        replica.pid.map(|_| replica.started_at + span)
+    };
+    until.filter(|until| *until > now)
 }
 
 /// Copies that may run once only, and would be started with the next lease.

@@ -2,6 +2,7 @@
 //!
 //! A container's init prepares it, because files may keep a reader waiting, and the guard must not wait.
 
+mod hosts;
 mod user;
 mod variables;
 mod volumes;
@@ -14,13 +15,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bincode::{Decode, Encode};
-use codeco_protocol::api::{Check, Probe, ProbeKind, needs_kubernetes};
+use codeco_protocol::api::{Check, Probe, ProbeKind, items, needs_kubernetes};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::Micros;
 use serde_json::Value;
 
 use super::init::Launch;
+use super::limits::{Groups, Limit};
 use super::{left, shim};
+pub(crate) use hosts::HOSTS_FOLDER;
 use user::User;
 
 /// Follows a [`Launch`], where inits of earlier versions do not look. Guards of those send none.
@@ -63,6 +66,7 @@ pub(super) struct Prepared {
     /// The file that it writes for the next copy, as it sees it.
     pub(super) left: Option<PathBuf>,
     pub(super) probes: Vec<(ProbeKind, Probe)>,
+    pub(super) groups: Groups,
 }
 
 /// Secrets, config maps and claims of one namespace: a folder each.
@@ -84,10 +88,6 @@ fn file_name(name: &Value) -> Result<&str, String> {
     name.as_str().filter(is_name).ok_or_else(|| format!("found {name}, expected a name"))
 }
 
-fn items<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
-    of[key].as_array().into_iter().flatten().enumerate()
-}
-
 /// Prepares this process, which must have no other thread yet.
 ///
 /// # Errors
@@ -104,6 +104,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String>
     let given: BTreeMap<String, String> = launch.environment.into_iter().collect();
     let namespace = given.get(codeco_protocol::api::ENV_NAMESPACE).map_or("", String::as_str);
     let files = NodeFiles { folder: path(&setup.node_folder), namespace };
+    let container = &hosts::name_peers(container, &given, files.folder);
     let environment = variables::of(container, &given, &files)?;
     let user = user::of(&pod, container)?;
     let mounts = volumes::of(&pod, container, &files, path(&setup.scratch))?;
@@ -123,7 +124,12 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String>
     }
     // Under a guard of an earlier version a container starts again as it did the first time.
     let command = if pod.is_null() { launch.command } else { expanded(&launch.command)? };
-    Ok(Prepared { command, surroundings: Surroundings { environment, user }, left, probes })
+    // As `plan` and `apply` have warned, where an agent may make no groups.
+    let groups = Groups::make(&Limit::all_of(container)).unwrap_or_else(|error| {
+        shim::logged(format!("resources.limits has no effect: no control group can be made: {error}"));
+        Groups::default()
+    });
+    Ok(Prepared { command, surroundings: Surroundings { environment, user }, left, probes, groups })
 }
 
 fn path(bytes: &[u8]) -> &Path {

@@ -109,6 +109,11 @@ pub(super) fn mount(mut mounts: Vec<Mount>) -> Result<(), String> {
         .try_for_each(|(mount, source)| bind(source, mount).map_err(|error| failed(mount, error)))
 }
 
+/// Puts one file in the place of another, read-only.
+pub(super) fn cover(target: &Path, source: PathBuf) -> Result<(), String> {
+    mount(vec![Mount { source, target: target.to_owned(), read_only: true }])
+}
+
 fn opened(source: &Path) -> io::Result<OwnedFd> {
     Ok(rustix::fs::open(source, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
 }

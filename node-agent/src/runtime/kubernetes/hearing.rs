@@ -63,6 +63,8 @@ pub(super) struct Run {
     leaving: bool,
     /// Why kubelet will not run it.
     rejected: Option<String>,
+    /// The reason for which it is not ready, as last reported.
+    trouble: Option<String>,
 }
 
 impl State {
@@ -93,6 +95,7 @@ impl Run {
             tolerations,
             leaving: false,
             rejected: None,
+            trouble: None,
         }
     }
 
@@ -256,7 +259,15 @@ impl Shared {
         }
         // What follows is about its phase; that it is to go must be the last word.
         let was_leaving = phase != before && std::mem::take(&mut run.leaving);
+        let is_awaited = matches!(phase, ReplicaPhase::Starting | ReplicaPhase::BackingOff)
+            && !run.stopping
+            && !run.leaving;
+        let trouble = super::trouble::of(pod, !is_fenced(&workload)).filter(|_| is_awaited);
+        let is_new_trouble = std::mem::replace(&mut run.trouble, trouble.clone()) != trouble;
         drop(state);
+        if let Some(message) = trouble.filter(|_| is_new_trouble) {
+            self.tell(&replica, token, RuntimeEventKind::Unready { message });
+        }
         if phase != before && phase == ReplicaPhase::BackingOff && is_fenced(&workload) {
             self.start_again_later(&workload, pod);
         } else {
@@ -273,7 +284,8 @@ impl Shared {
         if again {
             tell(RuntimeEventKind::Restarting { container: container(), delay: Micros(0) });
         }
-        if phase == before {
+        // A container may have ended and been started again between two words of the kubelet.
+        if phase == before && !(again && *phase == ReplicaPhase::Running) {
             return;
         }
         match phase {

@@ -19,6 +19,7 @@ mod hearing;
 mod names;
 mod node;
 mod pods;
+mod trouble;
 
 pub(crate) use pods::{name_of as pod_name, run_of};
 
@@ -268,6 +269,16 @@ impl Shared {
 
 #[async_trait]
 impl Runtime for KubernetesRuntime {
+    /// The kubelet looks at containers once a second (`genericPlegRelistPeriod` in pkg/kubelet/kubelet.go), and tells later still.
+    fn moment(&self) -> codeco_protocol::units::Micros {
+        codeco_protocol::units::Micros::from_secs(3)
+    }
+
+    fn entry_to(&self, replica: &RunningReplica) -> Result<Vec<std::ffi::OsString>, String> {
+        let (namespace, pod) = (&replica.workload.spec.namespace, pods::name_of(&replica.workload));
+        Err(format!("it is a pod: use `kubectl exec -n {namespace} {pod} -- COMMAND` on its cluster"))
+    }
+
     async fn start(&self, workload: Workload) -> Result<(), StartError> {
         let (replica, token) = (workload.replica.clone(), workload.token);
         {

@@ -24,7 +24,7 @@ use super::{
     StartError, StopError, Unavailable,
 };
 use crate::guard::messages::{Answer, RequestBody};
-use crate::guard::{left, logs};
+use crate::guard::{HOSTS_FOLDER, enter, left, limits, logs};
 pub use farewell::end_guard;
 pub use launch::ConnectError;
 use link::{Command, Link, Response};
@@ -71,6 +71,7 @@ impl ProcessOptions {
 #[derive(Debug)]
 pub struct ProcessRuntime {
     state_folder: PathBuf,
+    shim_command: Vec<OsString>,
     commands: mpsc::Sender<Command>,
     /// How long each replica may take to stop, as far as known here.
     graces: Mutex<BTreeMap<ReplicaId, Micros>>,
@@ -90,9 +91,9 @@ impl ProcessRuntime {
         let guard = launch::connect(&options).await?;
         let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE_LEN);
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
-        let state_folder = options.state_folder.clone();
+        let (state_folder, shim_command) = (options.state_folder.clone(), options.shim_command.clone());
         tokio::spawn(Link::new(options, guard, command_queue, events).run());
-        Ok((Self { state_folder, commands, graces: Mutex::default() }, event_queue))
+        Ok((Self { state_folder, shim_command, commands, graces: Mutex::default() }, event_queue))
     }
 
     /// Ends the guard. With `stop_all` every replica is stopped first, each with its grace; without, a guard under
@@ -136,6 +137,28 @@ fn unexpected(answer: &Answer) -> Unavailable {
 
 #[async_trait]
 impl Runtime for ProcessRuntime {
+    fn moment(&self) -> Micros {
+        Micros::from_secs(1)
+    }
+
+    fn sets_limits(&self) -> bool {
+        limits::can_be_set()
+    }
+
+    fn hosts_folder(&self) -> Option<PathBuf> {
+        Some(self.state_folder.parent()?.join(HOSTS_FOLDER))
+    }
+
+    fn entry_to(&self, replica: &RunningReplica) -> Result<Vec<OsString>, String> {
+        let pid = replica.pid.ok_or_else(|| format!("no process of it runs now: it is {}", replica.phase))?;
+        Ok(self
+            .shim_command
+            .iter()
+            .cloned()
+            .chain([enter::ARGUMENT.into(), pid.to_string().into()])
+            .collect())
+    }
+
     async fn start(&self, workload: Workload) -> Result<(), StartError> {
         let (replica, grace) = (workload.replica.clone(), workload.spec.stop_grace);
         match self.ask(RequestBody::Start(Box::new(workload)), ANSWER_TIME_MAX).await?.answer {

@@ -106,6 +106,8 @@ pub enum ElectorInput {
     },
     /// What forecasts say, for the lead while it is in office here.
     Advice(Advice),
+    /// The wall clock, for the lead.
+    Clock(codeco_protocol::units::WallTime),
     /// Time has passed.
     Tick,
 }
@@ -242,6 +244,10 @@ impl Elector {
             ElectorInput::Advice(advice) => {
                 looked = true;
                 self.feed_lead(now, vec![LeadInput::Advice(advice)], out);
+            }
+            ElectorInput::Clock(wall) => {
+                looked = true;
+                self.feed_lead(now, vec![LeadInput::Clock(wall)], out);
             }
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
             ElectorInput::Tick => {}

@@ -33,9 +33,9 @@ fn home_planning_an_application_writes_nothing_down() {
     let before = play.home.snapshot();
     let (request, asked) = play.plans(app(2, 100));
     assert_eq!(demanded(&asked), [(EAST, vec![0, 1]), (WEST, vec![0, 1])]);
-    assert_eq!(play.home.finish_plan(play.now, request), None, "bids are awaited");
+    assert_eq!(play.home.finish_plan(play.now, request, &mut vec![]), None, "bids are awaited");
     assert!(play.bids(&asked, WEST).is_empty(), "nothing is offered");
-    let plan = play.home.finish_plan(play.now, request).unwrap();
+    let plan = play.home.finish_plan(play.now, request, &mut vec![]).unwrap();
     assert_eq!(plan.replicas.len(), 2);
     assert!(plan.replicas.iter().all(|r| r.action == PlanAction::Create && r.to.is_some()), "{plan:?}");
     assert_eq!(play.home.snapshot(), before);
@@ -48,7 +48,7 @@ fn home_planning_what_runs_asks_for_places_only_for_what_needs_one() {
     assert_eq!([play.holder(0), play.holder(1)], [EAST, WEST]);
     let (request, asked) = play.plans(app(2, 100));
     assert_eq!(demanded(&asked), [], "nothing would change");
-    let plan = play.home.finish_plan(play.now, request).unwrap();
+    let plan = play.home.finish_plan(play.now, request, &mut vec![]).unwrap();
     assert!(plan.replicas.iter().all(|r| r.action == PlanAction::Keep), "{plan:?}");
     let (_, asked) = play.plans(app(3, 100));
     assert_eq!(demanded(&asked), [(EAST, vec![2]), (WEST, vec![2])], "one more");

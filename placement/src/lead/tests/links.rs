@@ -111,7 +111,7 @@ proptest! {
         };
         let placed = placed.into_iter().map(|(service, node, n)| copy(service, MemberId(node), n == 0));
         let all: Vec<_> = placed.collect();
-        let wanted = Wanted {
+        let wanted = Wanted { ports: None,
             replica: &replicas[service],
             context: &context,
             rules: &rules,

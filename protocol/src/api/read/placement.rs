@@ -2,18 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use super::{Fields, Node, nearest};
-use crate::api::classes::Partition;
-use crate::api::manifest::AppSpec;
+use super::path::Path;
+use super::{Fields, Node, Report, nearest};
+use crate::api::classes::{Each, Partition, Restart};
+use crate::api::manifest::{AppSpec, ServiceSpec};
 use crate::api::placement::{
     DisruptionBudget, Placement, PlacementRules, REPLICAS_DEFAULT, REPLICAS_PER_APP_MAX,
     REPLICAS_PER_SERVICE_MAX, RESIDENCY_MAX, SELECTOR_LABELS_MAX, Spread,
 };
 use crate::api::quantity::Quantity;
+use crate::api::resolve::RESERVED_ENV;
+use crate::ids::{ClusterName, NodeName};
+use crate::schedule::Schedule;
+use crate::settings::Values;
 use crate::units::Micros;
 
-const RULES: [&str; 10] = [
+const RULES: [&str; 14] = [
     "replicas",
+    "each",
+    "values",
+    "schedule",
+    "minReady",
     "clusterSelector",
     "nodeSelector",
     "residency",
@@ -43,8 +52,16 @@ pub(crate) fn read_placement(fields: &Fields<'_>) -> Placement {
 
 fn read_rules(fields: &Fields<'_>) -> PlacementRules {
     let replicas = fields.get("replicas").and_then(|n| n.integer(0, u64::from(REPLICAS_PER_SERVICE_MAX)));
+    let each = fields.choice("each");
+    if let Some(node) = fields.get("replicas").filter(|_| each.is_some()) {
+        node.expected("either replicas or each: with each, the places decide the number");
+    }
     PlacementRules {
         replicas: replicas.and_then(|n| u32::try_from(n).ok()),
+        each,
+        values: fields.get("values").and_then(|node| read_values(&node)),
+        schedule: fields.filled("schedule").and_then(|node| read_schedule(&node)),
+        min_ready: fields.quantity::<Micros>("minReady"),
         cluster_selector: read_selector(fields, "clusterSelector"),
         node_selector: read_selector(fields, "nodeSelector"),
         residency: fields.get("residency").map(|node| read_residency(&node)),
@@ -55,6 +72,34 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         cold_start: fields.choice("coldStart"),
         disruption_budget: fields.get("disruptionBudget").and_then(|node| read_budget(&node)),
     }
+}
+
+fn read_schedule(node: &Node<'_>) -> Option<String> {
+    let text = node.text()?;
+    text.parse::<Schedule>().map_err(|expected| node.expected(expected)).ok().map(|_| text)
+}
+
+fn read_values(node: &Node<'_>) -> Option<Values> {
+    let (places, mut values) = (node.object()?, Values::new());
+    for (place, node) in places.each() {
+        let (cluster, name) = place.split_once('/').map_or((place.as_str(), None), |(a, b)| (a, Some(b)));
+        if ClusterName::new(cluster).is_err() || name.is_some_and(|name| NodeName::new(name).is_err()) {
+            node.report.add(&node.path, "no name of a place", "CLUSTER or CLUSTER/NODE", None);
+        }
+        let variables = places.texts(place).unwrap_or_default();
+        let is_wrong =
+            |name: &&String| name.is_empty() || name.contains('=') || RESERVED_ENV.contains(&name.as_str());
+        for name in variables.keys().filter(is_wrong) {
+            node.report.add(
+                &node.path.key(name),
+                format!("{name:?}"),
+                "the name of a variable that is not set for you",
+                None,
+            );
+        }
+        values.insert(place.clone(), variables);
+    }
+    Some(values)
 }
 
 pub(super) fn read_selector(fields: &Fields<'_>, key: &str) -> Option<BTreeMap<String, String>> {
@@ -143,6 +188,7 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
             );
             report.add(&path.key("disruptionBudget").key("maxUnavailable"), "0", expected, None);
         }
+        check_kind(report, &path, service, &rules);
         for (label, wanted) in rules.node_selector.iter().flatten() {
             if let Some(other) = service.pod_spec.node_selector.get(label).filter(|other| *other != wanted) {
                 let expected =
@@ -150,5 +196,27 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
                 report.add(&path.key("nodeSelector").key(label), format!("{wanted:?}"), expected, None);
             }
         }
+    }
+}
+
+/// Rules that do not go together with a schedule, or with one replica for each place.
+fn check_kind(report: &Report, path: &Path, service: &ServiceSpec, rules: &PlacementRules) {
+    let name = &service.service_name;
+    if rules.schedule.is_some() && matches!(service.pod_spec.restart_policy, None | Some(Restart::Always)) {
+        let expected =
+            format!("restartPolicy OnFailure or Never in the pod spec of {name}: a run must be able to end");
+        report.add(&path.key("schedule"), "a service that is always started again", expected, None);
+    }
+    let by_node = rules.each == Some(Each::Node);
+    if by_node && rules.disruption_budget.is_some_and(|budget| budget.max_unavailable == Some(0)) {
+        let expected =
+            format!("1 or more: {name} has each: node, so a copy stops before the next one starts");
+        report.add(&path.key("disruptionBudget").key("maxUnavailable"), "0", expected, None);
+    }
+    if let Some(place) =
+        rules.values.iter().flatten().map(|(place, _)| place).find(|place| !by_node && place.contains('/'))
+    {
+        let expected = format!("a cluster: values by node need each: node for {name}");
+        report.add(&path.key("values").key(place), "a node", expected, None);
     }
 }

@@ -79,6 +79,9 @@ pub struct AppView {
     pub replicas_wanted: u32,
     /// Replicas ready.
     pub replicas_ready: u32,
+    /// Replicas that have done their work, or wait for their next time. They count as running in `phase`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub replicas_finished: u32,
     /// Clusters that hold a mandate.
     #[schemars(with = "Vec<String>")]
     pub clusters: Vec<ClusterName>,
@@ -104,6 +107,11 @@ pub struct AppView {
     /// What it has used.
     #[serde(default)]
     pub energy: EnergyView,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// What an application has used since it was first applied, on all nodes it has run on.

@@ -4,12 +4,14 @@
 mod app;
 mod certs;
 mod decision;
+mod difference;
 mod doctor;
 mod fleet;
 mod line;
 mod links;
 mod list;
 mod model;
+mod output;
 mod plan;
 mod shadow;
 
@@ -22,6 +24,7 @@ pub use decision::{
     AGE_UNKNOWN, Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, InputAge, ScorePart,
     SumError,
 };
+pub use difference::{DIFFERENCES_MAX, Difference, RevisionView, differences};
 pub use doctor::{CheckUp, CheckView, DoctorView, Verdict};
 pub use fleet::{
     ActorState, ActorView, ClusterStatus, ClusterView, ElectorateView, EventObject, EventType, EventView,
@@ -31,5 +34,6 @@ pub use line::Line;
 pub use links::{LinkSource, LinkStatus, LinkView};
 pub use list::{ErrorBody, List};
 pub use model::{LossView, ModelState, ModelView};
+pub use output::{ExecStep, ExecView, LogMark};
 pub use plan::{PlanView, PlannedAction, PlannedReplica};
 pub use shadow::{Dissent, ShadowReport, ShadowView};

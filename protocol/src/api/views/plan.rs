@@ -73,6 +73,9 @@ pub struct PlanView {
     pub generation: u64,
     /// Whether applying would change anything.
     pub changes: bool,
+    /// Fields that differ from the manifest in force.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<super::Difference>,
     /// Every replica wanted or there.
     pub replicas: Vec<PlannedReplica>,
     /// What was left out, and intents without effect.

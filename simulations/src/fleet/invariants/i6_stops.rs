@@ -158,6 +158,9 @@ impl World {
                 self.counts.handed_back += 1;
                 self.machines[at].offered.remove(&(replica.clone(), *mandate));
             }
+            HomeRecord::WrittenOff { replica, mandate, .. } => {
+                self.machines[at].offered.remove(&(replica.clone(), *mandate));
+            }
             HomeRecord::Recalling { .. } => self.counts.recalls += 1,
             HomeRecord::Removed { .. } => self.counts.removed += 1,
             _ => {}

@@ -1,0 +1,42 @@
+//! Questions to the node of one replica: its log, a command in it.
+
+use codeco_protocol::api::{ErrorCode, codes};
+use codeco_protocol::ids::ReplicaId;
+
+use super::fleet::{MemberFleet, error, matches};
+use super::views::Copies;
+use crate::acm::fleet::{ApiError, Filter, ReplicaName};
+use crate::clock::boot_now;
+use crate::fabric::{InspectError, InspectRequest};
+
+impl MemberFleet {
+    /// `refused` is the status and the code of a refusal by the node.
+    pub(super) async fn ask_replica(
+        &self,
+        (namespace, app, service, index): ReplicaName,
+        request: impl FnOnce(ReplicaId) -> InspectRequest,
+        refused: (u16, ErrorCode),
+    ) -> Result<Vec<u8>, ApiError> {
+        let object = format!("replica/{app}/{service}-{index}");
+        let filter = Filter { namespace: Some(namespace), app: Some(app), ..Filter::default() };
+        let (apps, _) = self.all_apps(&filter).await?;
+        let failed = |(status, code), what| {
+            error(status, code, Some(object.clone()), what, "`codeco get replicas` lists what runs where")
+        };
+        let not_found = |what| failed((404, codes::REPLICA_NOT_FOUND), what);
+        let found = apps.iter().find(|snapshot| matches(&filter, snapshot));
+        let uid = found.ok_or_else(|| not_found(format!("{object}: its application is not known")))?.uid;
+        let replica = ReplicaId { app: uid, service, index };
+        let copies = Copies::of(&self.member.commons, boot_now());
+        let (cluster, node) =
+            copies.node_of(&replica).ok_or_else(|| not_found(format!("{object} is on no node now")))?;
+        let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
+        self.inspect_node(id, request(replica)).await.map_err(|failure| match failure {
+            InspectError::Refused(why) => failed(refused, why),
+            InspectError::Unreachable(_) => {
+                let next = "only that node can answer; ask again when `codeco get nodes` shows it Ready, and of this version";
+                error(503, codes::NODE_UNREACHABLE, Some(object.clone()), format!("node {name}: {failure}"), next)
+            }
+        })
+    }
+}

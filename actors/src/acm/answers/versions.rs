@@ -1,0 +1,80 @@
+//! Earlier versions of an application, and the same version once more.
+
+use codeco_protocol::api::{List, RevisionView, codes};
+use codeco_protocol::ids::{AppName, Namespace, ServiceName};
+
+use super::applying::not_taken;
+use super::fleet::{MemberFleet, error};
+use crate::acm::fleet::{ApiError, Applied};
+use crate::clock::wall_now;
+use crate::swm::actor::ask;
+
+fn not_found(name: &AppName, what: &str) -> ApiError {
+    let next = "`codeco get apps -A` lists what is known, `codeco describe app/NAME` its services";
+    error(404, codes::APP_NOT_FOUND, Some(format!("app/{name}")), format!("{what} is not known here"), next)
+}
+
+impl MemberFleet {
+    pub(super) async fn versions(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+    ) -> Result<List<RevisionView>, ApiError> {
+        self.is_ours(&namespace, &name).await?;
+        let unknown = not_found(&name, &format!("app {namespace}/{name}"));
+        let found = self.look_at_home(move |home| {
+            let (uid, _) = home.find(&namespace, &name)?;
+            Some(home.versions(uid).map(|(generation, text)| (generation, text.to_vec())).collect::<Vec<_>>())
+        });
+        let view = |(generation, text): (u64, Vec<u8>)| {
+            Some(RevisionView { generation, manifest: serde_json::from_slice(&text).ok()? })
+        };
+        Ok(List::new("Revision", found.await?.ok_or(unknown)?.into_iter().filter_map(view).collect()))
+    }
+
+    pub(super) async fn renew(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, ApiError> {
+        self.is_ours(&namespace, &name).await?;
+        let key = (namespace.clone(), name.clone());
+        let applied = ask(&self.home, move |home, now, out| {
+            let (namespace, name) = key;
+            let (_, app) = home
+                .find(&namespace, &name)
+                .ok_or_else(|| not_found(&name, &format!("app {namespace}/{name}")))?;
+            let all: Vec<ServiceName> =
+                app.spec.services.iter().map(|service| service.name.clone()).collect();
+            let renew = match service {
+                Some(service) if !all.contains(&service) => {
+                    return Err(not_found(&name, &format!("service {service} of app {name}")));
+                }
+                Some(service) => vec![service],
+                None => all,
+            };
+            home.apply_renewing(now, wall_now(), app.spec.clone(), &renew, out)
+                .map_err(|why| not_taken(&name, &why))
+        });
+        let applied = applied.await.map_err(|e| {
+            let message = format!("it is not known whether {name} is restarted: {e}");
+            error(
+                503,
+                codes::HOME_UNAVAILABLE,
+                Some(format!("app/{name}")),
+                message,
+                "`codeco get apps -o wide` shows its generation",
+            )
+        })??;
+        let durable_on = self.wait_for_second(applied.uid).await;
+        Ok(Applied {
+            namespace,
+            name,
+            action: "restarted".into(),
+            generation: applied.generation,
+            durable_on,
+            warnings: Vec::new(),
+        })
+    }
+}

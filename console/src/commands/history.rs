@@ -1,0 +1,80 @@
+//! `codeco history` and `codeco rollback`.
+
+use clap::Args;
+use codeco_protocol::api::{RevisionView, differences, load_manifests};
+
+use super::AppArg;
+use super::apply::apply_all;
+use super::waiting::WaitArgs;
+use crate::failure::Failure;
+use crate::render::differences::lines;
+use crate::session::{Output, Session};
+
+/// Arguments of `history`.
+#[derive(Debug, Args)]
+pub(crate) struct HistoryArgs {
+    #[command(flatten)]
+    app: AppArg,
+    /// The form of the output; json and yaml have the whole manifests.
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Output,
+}
+
+impl HistoryArgs {
+    pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let (namespace, name) = self.app.names()?;
+        let list = session.client()?.history(&namespace, &name)?;
+        if let Some(yaml) = self.output.yaml() {
+            return session.write_value(&list, yaml);
+        }
+        for (at, version) in list.items.iter().enumerate() {
+            let present = if at + 1 == list.items.len() { " (present)" } else { "" };
+            let changes = list.items[..at]
+                .last()
+                .map(|before| lines(&differences(&before.manifest, &version.manifest)));
+            write!(
+                session.stdout,
+                "generation {}{present}\n{}",
+                version.generation,
+                changes.unwrap_or_default()
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Arguments of `rollback`.
+#[derive(Debug, Args)]
+pub(crate) struct RollbackArgs {
+    #[command(flatten)]
+    app: AppArg,
+    /// A generation that `codeco history` lists [default: the one before the present one].
+    #[arg(long, value_name = "GENERATION")]
+    to: Option<u64>,
+    #[command(flatten)]
+    wait: WaitArgs,
+}
+
+impl RollbackArgs {
+    pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let (namespace, name) = self.app.names()?;
+        let versions: Vec<RevisionView> = session.client()?.history(&namespace, &name)?.items;
+        let wanted = match self.to {
+            Some(generation) => versions.iter().find(|version| version.generation == generation),
+            None => versions.iter().nth_back(1),
+        };
+        let wanted = wanted.ok_or_else(|| {
+            let kept: Vec<String> = versions.iter().map(|version| version.generation.to_string()).collect();
+            let what = self.to.map_or_else(
+                || "an earlier version".to_owned(),
+                |generation| format!("generation {generation}"),
+            );
+            Failure::not_found(format!("{what} of app/{name}"))
+                .next(format!("its home keeps these generations: {}", kept.join(", ")))
+        })?;
+        let apps = load_manifests(&format!("app/{name}"), &wanted.manifest.to_string())
+            .map_err(Failure::manifests)?;
+        writeln!(session.stdout, "app/{name} goes back to generation {}", wanted.generation)?;
+        apply_all(session, &apps, &self.wait)
+    }
+}

@@ -1,0 +1,28 @@
+//! The fields in which two manifests differ.
+
+use codeco_protocol::api::{DIFFERENCES_MAX, Difference};
+use serde_json::Value;
+
+use super::clean;
+
+/// Most characters of a value; `-o json` has all.
+const VALUE_MAX: usize = 200;
+
+/// A line for each.
+pub(crate) fn lines(differences: &[Difference]) -> String {
+    let line = |Difference { field, from, to }: &Difference| {
+        let line = match (from.as_ref().map(short), to.as_ref().map(short)) {
+            (Some(from), Some(to)) => format!("  ~ {field}: {from} -> {to}"),
+            (Some(from), None) => format!("  - {field}: {from}"),
+            (None, to) => format!("  + {field}: {}", to.unwrap_or_default()),
+        };
+        clean(&line) + "\n"
+    };
+    let more = (differences.len() >= DIFFERENCES_MAX).then(|| "  and perhaps more\n".to_owned());
+    differences.iter().map(line).chain(more).collect()
+}
+
+fn short(value: &Value) -> String {
+    let text = value.to_string();
+    text.char_indices().nth(VALUE_MAX).map_or_else(|| text.clone(), |(at, _)| format!("{}…", &text[..at]))
+}

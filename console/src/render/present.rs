@@ -1,0 +1,55 @@
+//! An application as it is now: one line for each replica, with the reason for its state or for its place.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::api::{DecisionView, ReplicaPhase, ReplicaView};
+
+use super::explain::why;
+use super::replicas::phase_tone;
+use super::{Cell, Column, Table, Width, clean};
+
+const COLUMNS: &[Column] =
+    &[Column::new("REPLICA"), Column::new("STATUS"), Column::new("PLACE"), Column::new("WHY")];
+
+/// `decisions` are those in force, clusters before nodes. Empty without replicas.
+pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionView], paint: bool) -> String {
+    if replicas.is_empty() {
+        return String::new();
+    }
+    let last: BTreeMap<_, _> = decisions.iter().map(|d| ((&d.service, d.index), d)).collect();
+    let row = |replica: &ReplicaView| {
+        let place = replica
+            .cluster
+            .iter()
+            .map(ToString::to_string)
+            .chain(replica.node.iter().map(ToString::to_string));
+        let reason = match last.get(&(&replica.service, replica.index)) {
+            Some(decision)
+                if decision.chosen.is_none() && !replica.ready && replica.phase != ReplicaPhase::Finished =>
+            {
+                [replica.message.as_str(), &decision.reason]
+                    .into_iter()
+                    .filter(|text| !text.is_empty())
+                    .take(if replica.cluster.is_some() { 2 } else { 1 })
+                    .collect::<Vec<_>>()
+                    .join("; ")
+            }
+            Some(decision) if replica.message.is_empty() => why(decision),
+            _ => replica.message.clone(),
+        };
+        vec![
+            Cell::new(format!("{}-{}", replica.service, replica.index)),
+            Cell::toned(format!("{:?}", replica.phase), phase_tone(replica.phase)),
+            Cell::new(place.collect::<Vec<_>>().join("/")),
+            Cell::new(reason),
+        ]
+    };
+    let ready = replicas.iter().filter(|replica| replica.ready).count();
+    let table = Table { columns: COLUMNS, rows: replicas.iter().map(row).collect() };
+    format!(
+        "app/{}: {ready} of {} copies are ready now\n{}",
+        clean(app),
+        replicas.len(),
+        table.render(Width { paint, ..Width::default() })
+    )
+}

@@ -1,0 +1,93 @@
+//! Commands that operators run in replicas. Each is a session whose output is fetched piece by piece, because a question to a
+//! node has a short deadline.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::process::Stdio;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use codeco_protocol::api::ExecView;
+use tokio::io::AsyncReadExt as _;
+use tokio::process::{Child, Command};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+/// Most commands of a node at a time.
+const SESSIONS_MAX: usize = 8;
+/// Most bytes of each output in one answer. A command that writes more waits for the next question.
+const PIECE_LEN: usize = 64 << 10;
+/// Longest wait of a question for output.
+const OUTPUT_WAIT: Duration = Duration::from_millis(500);
+/// A command that nobody has asked about for so long is ended.
+const ABANDONED_AFTER: Duration = Duration::from_secs(10);
+
+type Questions = mpsc::Sender<oneshot::Sender<ExecView>>;
+
+/// The commands under way.
+#[derive(Default)]
+pub(super) struct Sessions(Mutex<BTreeMap<u32, Questions>>);
+
+impl Sessions {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<u32, Questions>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts `words`, which must end when their standard input closes.
+    pub(super) fn start(&self, words: &[OsString]) -> Result<ExecView, String> {
+        let mut all = self.all();
+        all.retain(|_, questions| !questions.is_closed());
+        let (program, arguments) = words.split_first().ok_or("there is no command")?;
+        if all.len() >= SESSIONS_MAX {
+            return Err(format!("{SESSIONS_MAX} commands run on its node already"));
+        }
+        let mut command = Command::new(program);
+        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let child = command.spawn().map_err(|error| format!("the command cannot be started: {error}"))?;
+        let (session, (questions, asked)) = (fastrand::u32(..), mpsc::channel(1));
+        all.insert(session, questions);
+        tokio::spawn(serve(session, child, asked));
+        Ok(ExecView { session, ..ExecView::default() })
+    }
+
+    /// The output since the last question.
+    pub(super) async fn fetch(&self, session: u32) -> Result<ExecView, String> {
+        let gone = || "the command is not known on the replica's node any more".to_owned();
+        let (answer, answered) = oneshot::channel();
+        self.all().get(&session).and_then(|questions| questions.try_send(answer).ok()).ok_or_else(gone)?;
+        answered.await.map_err(|_| gone())
+    }
+}
+
+async fn serve(session: u32, mut child: Child, mut asked: mpsc::Receiver<oneshot::Sender<ExecView>>) {
+    // Held here: waiting for a child closes its standard input.
+    let (_stdin, Some(mut stdout), Some(mut stderr)) =
+        (child.stdin.take(), child.stdout.take(), child.stderr.take())
+    else {
+        return;
+    };
+    let (mut out_open, mut err_open) = (true, true);
+    while let Ok(Some(answer)) = timeout(ABANDONED_AFTER, asked.recv()).await {
+        let (mut out, mut err, mut exit_code) =
+            (Vec::with_capacity(PIECE_LEN), Vec::with_capacity(PIECE_LEN), None);
+        let piece = async {
+            while out.is_empty() && err.is_empty() && exit_code.is_none() {
+                tokio::select! {
+                    biased;
+                    read = stderr.read_buf(&mut err), if err_open => err_open = read.is_ok_and(|len| len > 0),
+                    read = stdout.read_buf(&mut out), if out_open => out_open = read.is_ok_and(|len| len > 0),
+                    status = child.wait(), if !out_open && !err_open => {
+                        exit_code = Some(status.ok().and_then(|status| status.code()?.try_into().ok()).unwrap_or(1));
+                    }
+                }
+            }
+        };
+        // No output in time is an answer too.
+        let _ = timeout(OUTPUT_WAIT, piece).await;
+        if answer.send(ExecView { session, stdout: out, stderr: err, exit_code }).is_err()
+            || exit_code.is_some()
+        {
+            return;
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Addresses of the services of an application, for its replicas on plain Linux: a file in the form of /etc/hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use codeco_actors::clock::boot_now;
+use codeco_protocol::gossip::{Liveness, View};
+use codeco_protocol::ids::AppUid;
+use codeco_protocol::messages::{HeldPhase, RunPhase};
+
+use super::Workloads;
+
+/// Pause between two looks, while a replica with peers runs.
+const LOOK: Duration = Duration::from_millis(250);
+
+/// The lines that were written last, by application.
+pub(super) type Written = BTreeMap<AppUid, String>;
+
+impl Workloads {
+    /// Follows the moves of replicas for as long as the process lives.
+    pub(in crate::agent) async fn keep_hosts(self: Arc<Self>) {
+        loop {
+            self.has_peers.notified().await;
+            while self.write_hosts().await {
+                tokio::time::sleep(LOOK).await;
+            }
+        }
+    }
+
+    /// Brings the files up to date; `false` if none is needed.
+    pub(super) async fn write_hosts(&self) -> bool {
+        let Some(folder) = self.runtime.hosts_folder() else { return false };
+        let mut written = self.hosts.lock().await;
+        let apps: BTreeSet<AppUid> = {
+            let runs = self.runs();
+            runs.iter().filter(|(_, run)| run.has_peers).map(|(replica, _)| replica.app).collect()
+        };
+        let lines: Written = apps.into_iter().map(|app| (app, self.addresses(app))).collect();
+        if lines != *written {
+            let (before, after) = (written.clone(), lines.clone());
+            match tokio::task::spawn_blocking(move || write_all(&folder, &before, &after)).await {
+                Ok(Ok(())) => written.clone_from(&lines),
+                failure => tracing::debug!(?failure, "the addresses of services were not written"),
+            }
+        }
+        !lines.is_empty()
+    }
+
+    /// A line for each copy that is heard of: those that are ready, or all where none of a service is; this node's first.
+    fn addresses(&self, app: AppUid) -> String {
+        let commons = &self.member.commons;
+        let own = commons.own_view(boot_now());
+        let mut copies = BTreeSet::new();
+        commons.with_views(|views| {
+            let is_alive = |view: &&View| {
+                matches!(commons.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
+            };
+            for view in views.iter().filter(is_alive).chain([&own]) {
+                let Some(address) = view.member().and_then(|member| member.address) else { continue };
+                for fact in view
+                    .replicas()
+                    .filter(|fact| fact.replica.app == app && fact.state.held == HeldPhase::Committed)
+                {
+                    let is_far = view.identity != own.identity;
+                    copies.insert((
+                        fact.replica.service.clone(),
+                        fact.state.run != RunPhase::Ready,
+                        is_far,
+                        address.ip(),
+                    ));
+                }
+            }
+        });
+        let served: BTreeSet<_> =
+            copies.iter().filter(|(_, unready, ..)| !unready).map(|(service, ..)| service).collect();
+        let named = copies.iter().filter(|(service, unready, ..)| !unready || !served.contains(service));
+        named
+            .map(|(service, .., address)| {
+                [address.to_string(), "\t".into(), service.to_string(), "\n".into()].concat()
+            })
+            .collect()
+    }
+}
+
+fn write_all(folder: &Path, before: &Written, after: &Written) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    let machine = fs::read_to_string("/etc/hosts").unwrap_or_default();
+    for (app, lines) in after.iter().filter(|(app, lines)| before.get(app) != Some(lines)) {
+        // In place, because a mount keeps the file and not its name; padded, so that no reader sees a rest of the last text.
+        let file =
+            File::options().write(true).create(true).truncate(false).open(folder.join(app.to_string()))?;
+        let mut text = format!("{machine}\n{lines}").into_bytes();
+        text.resize(text.len().max(usize::try_from(file.metadata()?.len()).unwrap_or(0)), b'\n');
+        file.set_permissions(Permissions::from_mode(0o644))?;
+        file.write_all_at(&text, 0)?;
+    }
+    for app in before.keys().filter(|app| !after.contains_key(app)) {
+        let _ = fs::remove_file(folder.join(app.to_string()));
+    }
+    Ok(())
+}

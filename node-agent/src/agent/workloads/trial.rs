@@ -1,0 +1,82 @@
+//! A copy counts as ready only when it has run well for a while: a program that ends soon after its start must not pass for
+//! one that serves, or a change would end healthy copies for it.
+
+use codeco_protocol::units::{BootTime, Micros};
+
+use crate::runtime::{Exit, RuntimeEventKind};
+
+/// A life shorter than this must be outlived by the next one.
+const SHORT_LIFE: Micros = Micros::from_secs(10);
+
+/// The trial of one copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(in crate::agent) struct Trial {
+    /// Its length for a copy that has not failed before.
+    pub(super) span: Micros,
+    /// The last life, if that was short.
+    outlive: Micros,
+    running_since: Option<BootTime>,
+    /// Its end, while it is under way.
+    pub(super) until: Option<BootTime>,
+}
+
+impl Trial {
+    /// Takes an event of the copy's runtime.
+    pub(super) fn hear(&mut self, now: BootTime, event: &RuntimeEventKind) {
+        use RuntimeEventKind as E;
+        match event {
+            E::Ready => self.begin(now),
+            // One container of a job may be done while the others work on.
+            E::Exited { exit: Exit::Code(0), .. } => {}
+            // The copy is not to blame for such an end.
+            E::LeaseExpired | E::Lost { .. } | E::Stopped | E::Leaving { .. } => {
+                *self = Self { span: self.span, ..Self::default() };
+            }
+            _ => self.interrupt(now),
+        }
+    }
+
+    /// The runtime says that the copy runs, and that its probes pass.
+    fn begin(&mut self, now: BootTime) {
+        let since = *self.running_since.get_or_insert(now);
+        self.until = Some(if self.span == Micros::ZERO { now } else { since + self.span + self.outlive });
+    }
+
+    /// The copy does not serve.
+    fn interrupt(&mut self, now: BootTime) {
+        if let Some(since) = self.running_since.take() {
+            self.outlive = Some(now.since(since)).filter(|life| *life < SHORT_LIFE).unwrap_or_default();
+        }
+        self.until = None;
+    }
+
+    /// `true` once, when the trial is passed.
+    pub(super) fn passes(&mut self, now: BootTime) -> bool {
+        self.until.take_if(|until| *until <= now).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_that_crashes_again_and_again_is_ready_in_its_first_life_at_most() {
+        let at = |ms: u64| BootTime(ms * 1_000);
+        let ready_in = |lives: &[u64]| {
+            let (mut trial, mut now) = (Trial { span: Micros::from_secs(1), ..Trial::default() }, 0);
+            let live = |life: &u64| {
+                trial.begin(at(now));
+                now += life;
+                let passed = trial.passes(at(now));
+                trial.interrupt(at(now));
+                assert!(!trial.passes(at(now + 60_000)));
+                passed
+            };
+            lives.iter().map(live).collect::<Vec<_>>()
+        };
+        assert_eq!(ready_in(&[400, 400, 1_500]), [false, false, true]);
+        assert_eq!(ready_in(&[3_000, 3_100, 3_000]), [true, false, false]);
+        assert_eq!(ready_in(&[60_000, 1_000]), [true, true]);
+    }
+}

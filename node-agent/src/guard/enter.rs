@@ -1,0 +1,88 @@
+//! Runs a command as a container's program runs: in its namespaces, with its user, variables and working folder.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsFd as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitCode, Stdio};
+
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::Errno;
+use rustix::process::{Pid, PidfdFlags, Signal, fchdir, kill_process_group, pidfd_open};
+use rustix::thread::move_into_link_name_space;
+
+use super::shim;
+
+/// The argument that makes a shim do this. The program's pid and the command follow.
+pub(crate) const ARGUMENT: &str = "--enter";
+
+/// Returns the command's exit code as a shell would.
+pub(super) fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
+    enter(args).map_or_else(
+        |error| {
+            shim::logged(error.to_string());
+            ExitCode::from(shim::EXIT_NOT_RUN)
+        },
+        ExitCode::from,
+    )
+}
+
+fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
+    let pid = args.next().and_then(|text| Pid::from_raw(text.to_str()?.parse().ok()?));
+    let (pid, program) = pid.zip(args.next()).ok_or(io::ErrorKind::InvalidInput)?;
+    let container = pidfd_open(pid, PidfdFlags::empty())?;
+    let mut command = Command::new(&program);
+    command.args(args).stdin(Stdio::null()).process_group(0);
+    imitate(&PathBuf::from(format!("/proc/{}", pid.as_raw_nonzero())), &mut command)?;
+    let mut child =
+        command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?;
+    let waited = wait_for_an_end(&child, &container);
+    // The group is still the child's: it has not been reaped.
+    let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+    let status = child.wait()?;
+    waited?;
+    Ok(status
+        .code()
+        .or(status.signal().map(|signal| 128 + signal))
+        .and_then(|code| code.try_into().ok())
+        .unwrap_or(1))
+}
+
+/// Waits until the command ends, or the container, or the agent's side of standard input.
+fn wait_for_an_end(child: &Child, container: &impl std::os::fd::AsFd) -> io::Result<()> {
+    let (own, stdin) = (pidfd_open(Pid::from_child(child), PidfdFlags::empty())?, io::stdin());
+    let mut fds =
+        [own.as_fd(), container.as_fd(), stdin.as_fd()].map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
+    while poll(&mut fds, None) == Err(Errno::INTR) {}
+    Ok(())
+}
+
+/// `process` is its folder in /proc. All of it is read first: the other mount namespace has another /proc.
+fn imitate(process: &Path, command: &mut Command) -> io::Result<()> {
+    let environ = fs::read(process.join("environ"))?;
+    let variables = environ.split(|byte| *byte == 0).filter_map(|entry| {
+        let at = entry.iter().position(|byte| *byte == b'=')?;
+        Some((OsStr::from_bytes(&entry[..at]), OsStr::from_bytes(&entry[at + 1..])))
+    });
+    command.env_clear().envs(variables);
+    let status = fs::read_to_string(process.join("status"))?;
+    let id = |key: &str| {
+        status.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
+    };
+    let (uid, gid) = id("Uid:").zip(id("Gid:")).ok_or(io::ErrorKind::InvalidData)?;
+    command.uid(uid).gid(gid);
+    let folder = File::open(process.join("cwd"))?;
+    let mut spaces = Vec::new();
+    for name in ["ns/pid", "ns/mnt"] {
+        let space = File::open(process.join(name))?;
+        if space.metadata()?.ino() != fs::metadata(Path::new("/proc/self").join(name))?.ino() {
+            spaces.push(space);
+        }
+    }
+    spaces.iter().try_for_each(|space| move_into_link_name_space(space.as_fd(), None))?;
+    Ok(fchdir(folder)?)
+}

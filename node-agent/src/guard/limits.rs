@@ -1,0 +1,186 @@
+//! Limits of processor and memory: a control group for each container that has any, where the agent may make one.
+//!
+//! Files and their meaning are those of the kernel's admin-guide/cgroup-v2.rst, and of cgroup-v1/memory.rst and
+//! scheduler/sched-bwc.rst for version 1. The init stays outside, so that a lack of memory ends the program and not the
+//! process that proves its end.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use codeco_protocol::api::Quantity as _;
+use codeco_protocol::units::{Bytes, MilliCpu};
+use serde_json::Value;
+
+const ROOT: &str = "/sys/fs/cgroup";
+const PREFIX: &str = "codeco-replica-";
+/// The kernel's period of a quota, and its least quota, in microseconds.
+const PERIOD: u64 = 100_000;
+const QUOTA_MIN: u64 = 1_000;
+/// An empty group of this age was left by an init that was killed.
+const LEFT_AFTER: Duration = Duration::from_secs(60);
+
+/// One limit.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Limit {
+    Cpu(MilliCpu),
+    Memory(Bytes),
+}
+
+impl Limit {
+    /// Those of a container of a pod spec. Zero is none, as in Kubernetes.
+    pub(super) fn all_of(container: &Value) -> Vec<Self> {
+        let text = |name: &str| container["resources"]["limits"][name].as_str();
+        let cpu = text("cpu").and_then(|text| MilliCpu::parse_quantity(text).ok()).filter(|cpu| cpu.0 > 0);
+        let memory =
+            text("memory").and_then(|text| Bytes::parse_quantity(text).ok()).filter(|bytes| bytes.0 > 0);
+        cpu.map(Self::Cpu).into_iter().chain(memory.map(Self::Memory)).collect()
+    }
+
+    fn controller(self) -> &'static str {
+        match self {
+            Self::Cpu(_) => "cpu",
+            Self::Memory(_) => "memory",
+        }
+    }
+
+    fn file_and_text(self, unified: bool) -> (&'static str, String) {
+        let quota = |cpu: MilliCpu| cpu.0.saturating_mul(PERIOD / 1_000).max(QUOTA_MIN);
+        match (self, unified) {
+            (Self::Cpu(cpu), true) => ("cpu.max", format!("{} {PERIOD}", quota(cpu))),
+            (Self::Cpu(cpu), false) => ("cpu.cfs_quota_us", quota(cpu).to_string()),
+            (Self::Memory(bytes), true) => ("memory.max", bytes.0.to_string()),
+            (Self::Memory(bytes), false) => ("memory.limit_in_bytes", bytes.0.to_string()),
+        }
+    }
+}
+
+/// A container's group in one hierarchy.
+#[derive(Debug, PartialEq)]
+struct Group {
+    folder: PathBuf,
+    /// The group of this process.
+    own: PathBuf,
+    unified: bool,
+}
+
+impl Group {
+    /// `membership` is the text of /proc/self/cgroup.
+    fn find(root: &Path, membership: &str, controller: &str, name: &str) -> Option<Self> {
+        let lines = || membership.lines().filter_map(|line| line.split_once(':')?.1.split_once(":/"));
+        let name = format!("{PREFIX}{name}");
+        if let Some((list, path)) = lines().find(|(list, _)| list.split(',').any(|known| known == controller))
+        {
+            let own = root.join(list).join(path);
+            return Some(Self { folder: own.join(name), own, unified: false });
+        }
+        // In version 2 a group with processes gives no controllers to children, unless it is the root: so it is a sibling.
+        let path = Path::new(lines().find(|(list, _)| list.is_empty())?.1);
+        let parent = root.join(path.parent().unwrap_or(path));
+        Some(Self { folder: parent.join(name), own: root.join(path), unified: true })
+    }
+
+    fn limit(&self, limit: Limit) -> io::Result<()> {
+        if self.unified {
+            // It may be on already, by somebody with more rights.
+            let _ = write(
+                &self.folder.with_file_name("cgroup.subtree_control"),
+                &format!("+{}", limit.controller()),
+            );
+        }
+        let (file, text) = limit.file_and_text(self.unified);
+        write(&self.folder.join(file), &text)
+    }
+
+    fn make(&self) -> io::Result<()> {
+        for other in fs::read_dir(self.folder.parent().unwrap_or(&self.own))?.flatten() {
+            let is_old = || {
+                other
+                    .metadata()
+                    .and_then(|data| data.modified())
+                    .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > LEFT_AFTER))
+            };
+            if other.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) && is_old() {
+                // The kernel refuses that for a group with processes.
+                let _ = fs::remove_dir(other.path());
+            }
+        }
+        fs::create_dir(&self.folder)
+    }
+}
+
+/// Writes to a file of the kernel, and makes none.
+fn write(file: &Path, text: &str) -> io::Result<()> {
+    io::Write::write_all(&mut fs::File::options().write(true).open(file)?, text.as_bytes())
+}
+
+/// The groups of one container. They are removed with this.
+#[derive(Debug, Default)]
+pub(super) struct Groups(Vec<Group>);
+
+impl Groups {
+    pub(super) fn make(limits: &[Limit]) -> io::Result<Self> {
+        let mut groups = Self::default();
+        if limits.is_empty() {
+            return Ok(groups);
+        }
+        let (membership, name) = (fs::read_to_string("/proc/self/cgroup")?, uuid::Uuid::new_v4().to_string());
+        for limit in limits {
+            let group = Group::find(Path::new(ROOT), &membership, limit.controller(), &name)
+                .ok_or(io::ErrorKind::Unsupported)?;
+            if !groups.0.contains(&group) {
+                group.make()?;
+            }
+            let limited = group.limit(*limit);
+            if !groups.0.contains(&group) {
+                groups.0.push(group);
+            }
+            limited?;
+        }
+        Ok(groups)
+    }
+
+    /// Makes processes that begin inside the groups, as children of this one.
+    pub(super) fn inside<T>(&self, spawn: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let go_to = |folder: &Path| write(&folder.join("cgroup.procs"), "0");
+        let spawned = self.0.iter().try_for_each(|group| go_to(&group.folder)).and_then(|()| spawn());
+        for group in &self.0 {
+            // An init that must stay only shares the limits.
+            let _ = go_to(&group.own);
+        }
+        spawned
+    }
+}
+
+impl Drop for Groups {
+    fn drop(&mut self) {
+        for group in &self.0 {
+            let _ = fs::remove_dir(&group.folder);
+        }
+    }
+}
+
+/// Tries both limits on a group without processes.
+pub(crate) fn can_be_set() -> bool {
+    Groups::make(&[Limit::Cpu(MilliCpu(10)), Limit::Memory(Bytes(1 << 24))]).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn group_is_a_child_in_version_1_and_a_sibling_in_version_2() {
+        let folder =
+            |membership| Group::find(Path::new("/c"), membership, "cpu", "x").map(|group| group.folder);
+        assert_eq!(
+            folder("3:cpuset:/\n2:cpu,cpuacct:/a\n0::/b\n"),
+            Some("/c/cpu,cpuacct/a/codeco-replica-x".into())
+        );
+        assert_eq!(folder("0::/system.slice/a.service\n"), Some("/c/system.slice/codeco-replica-x".into()));
+        assert_eq!(folder("0::/\n"), Some("/c/codeco-replica-x".into()));
+        assert_eq!(folder("1:name=systemd:/\n"), None);
+        assert_eq!(Limit::Cpu(MilliCpu(250)).file_and_text(true), ("cpu.max", "25000 100000".to_owned()));
+        assert_eq!(Limit::Cpu(MilliCpu(1)).file_and_text(false), ("cpu.cfs_quota_us", "1000".to_owned()));
+    }
+}

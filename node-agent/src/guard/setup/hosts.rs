@@ -1,0 +1,40 @@
+//! The names of a container's peers: its /etc/hosts is a file that the agent keeps up to date.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use codeco_protocol::settings::ENV_PEERS;
+use serde_json::Value;
+
+use super::volumes;
+use crate::guard::spawn::ENV_REPLICA;
+
+/// The folder in an agent's state that has such a file for each application, named by its uid.
+pub(crate) const HOSTS_FOLDER: &str = "hosts";
+
+/// Mounts the file. Where that is not allowed, the container that is returned has addresses in place of names in its
+/// `…_SERVICE_HOST` variables: those of this moment.
+pub(super) fn name_peers(container: &Value, given: &BTreeMap<String, String>, node_folder: &Path) -> Value {
+    let mut container = container.clone();
+    let app = given
+        .get(ENV_REPLICA)
+        .and_then(|label| label.split('/').next())
+        .filter(|_| given.contains_key(ENV_PEERS));
+    let Some(file) = app.map(|app| node_folder.join(HOSTS_FOLDER).join(app)) else { return container };
+    let Ok(hosts) = fs::read_to_string(&file) else { return container };
+    if volumes::cover(Path::new("/etc/hosts"), file).is_ok() {
+        return container;
+    }
+    for variable in container.get_mut("env").and_then(Value::as_array_mut).into_iter().flatten() {
+        let is_host = variable["name"].as_str().is_some_and(|name| name.ends_with("_SERVICE_HOST"));
+        let line = hosts
+            .lines()
+            .filter_map(|line| line.split_once('\t'))
+            .find(|(_, name)| is_host && variable["value"] == *name);
+        if let Some((address, _)) = line {
+            variable["value"] = address.into();
+        }
+    }
+    container
+}

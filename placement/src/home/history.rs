@@ -1,0 +1,46 @@
+//! Earlier manifests of applications. They stay on the home's disk: keepers of copies have the present one only.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use codeco_protocol::ids::AppUid;
+use codeco_protocol::wire::Opaque;
+
+use super::{Home, HomeRecord};
+
+/// Most earlier manifests of one application, as for a Deployment, and most bytes of them.
+const VERSIONS_MAX: usize = 10;
+const BYTES_MAX: usize = 1 << 20;
+
+/// Generation and manifest, oldest first. Opaque, because a manifest may hold a password.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct History(BTreeMap<AppUid, VecDeque<(u64, Opaque)>>);
+
+impl History {
+    pub(super) fn add(&mut self, app: AppUid, generation: u64, manifest: Opaque) {
+        let versions = self.0.entry(app).or_default();
+        versions.push_back((generation, manifest));
+        while versions.len() > VERSIONS_MAX
+            || versions.iter().map(|(_, text)| text.len()).sum::<usize>() > BYTES_MAX
+        {
+            versions.pop_front();
+        }
+    }
+
+    pub(super) fn forget(&mut self, app: AppUid) {
+        self.0.remove(&app);
+    }
+
+    pub(super) fn records(&self, app: AppUid) -> impl Iterator<Item = HomeRecord> {
+        let versions = self.0.get(&app).into_iter().flatten().cloned();
+        versions.map(move |(generation, manifest)| HomeRecord::Earlier { app, generation, manifest })
+    }
+}
+
+impl Home {
+    /// Generation and manifest in JSON of the last versions of an application, the present one last.
+    pub fn versions(&self, uid: AppUid) -> impl Iterator<Item = (u64, &[u8])> {
+        let earlier =
+            self.history.0.get(&uid).into_iter().flatten().map(|(generation, text)| (*generation, &text[..]));
+        earlier.chain(self.apps.get(&uid).map(|app| (app.generation, app.spec.manifest_json.as_bytes())))
+    }
+}

@@ -1,0 +1,235 @@
+//! Services with one replica for each matching node or cluster: the home pins a replica to every such place.
+//!
+//! A place gets its replica when it is heard and could take it. It loses it only by somebody's word: other labels, a drain,
+//! `node forget`, `cluster lost`. A place that is silent, or not known since a restart, keeps it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bincode::{Decode, Encode};
+use codeco_protocol::api::Each;
+use codeco_protocol::demands::{HOSTNAME_LABEL, REGION_LABEL};
+use codeco_protocol::ids::{ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
+use codeco_protocol::messages::{Demand, NodeFacts};
+
+use super::{App, ClusterFacts, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
+use crate::lead::{has_labels, takes};
+
+/// Most places of one service.
+const PINS_MAX: usize = 10_000;
+
+/// The place of a replica.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct Pin {
+    /// Its cluster.
+    pub cluster: ClusterName,
+    /// Its node, and the member that had this name last.
+    pub node: Option<(NodeName, MemberId)>,
+}
+
+/// A node in its own words.
+#[derive(Debug, Clone, PartialEq)]
+pub struct NodeSeen {
+    /// Its cluster.
+    pub cluster: ClusterName,
+    /// The member.
+    pub id: MemberId,
+    /// Name, labels, upkeep.
+    pub facts: NodeFacts,
+}
+
+/// The nodes that are alive.
+pub(super) type Nodes = BTreeMap<(ClusterName, NodeName), NodeSeen>;
+
+impl Pin {
+    pub(super) fn place(&self) -> (&ClusterName, Option<&NodeName>) {
+        (&self.cluster, self.node.as_ref().map(|(name, _)| name))
+    }
+
+    /// A mandate is for another place, as after a restore from an old backup.
+    pub(super) fn excludes(&self, held: &HomeMandate) -> bool {
+        held.cluster != self.cluster || self.place().1.zip(held.node()).is_some_and(|(own, its)| own != its)
+    }
+}
+
+impl App {
+    /// The entries of a service, by index.
+    fn entries(&self, service: &ServiceName) -> impl Iterator<Item = (u32, &HomeReplica)> {
+        let all = self.replicas.range((service.clone(), 0)..=(service.clone(), u32::MAX));
+        all.map(|((_, index), entry)| (*index, entry))
+    }
+
+    /// The indices of the replicas that are wanted of a service.
+    pub fn wanted(&self, service: &ServiceSpec) -> impl Iterator<Item = u32> {
+        let pinned = self
+            .entries(&service.name)
+            .filter(|(index, entry)| entry.pin.is_some() && *index >= service.replicas);
+        (0..service.replicas).chain(pinned.map(|(index, _)| index))
+    }
+
+    /// Their number.
+    #[must_use]
+    pub fn count_wanted(&self, service: &ServiceSpec) -> u32 {
+        u32::try_from(self.wanted(service).count()).unwrap_or(u32::MAX)
+    }
+
+    pub(super) fn pin(&self, key: &(ServiceName, u32)) -> Option<&Pin> {
+        self.replicas.get(key)?.pin.as_ref()
+    }
+
+    /// Labels that the node of a replica must have.
+    pub(super) fn selector(&self, service: &ServiceSpec, index: u32) -> Vec<(String, String)> {
+        let node = self.replica(&service.name, index).and_then(|entry| entry.pin.as_ref()?.place().1);
+        let own = node.map(|node| (HOSTNAME_LABEL.to_owned(), node.to_string()));
+        service.node_selector.iter().cloned().chain(own).collect()
+    }
+
+    pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {
+        let entry = self.replicas.entry(key).or_default();
+        if entry.pin.as_ref().map(Pin::place) != pin.as_ref().map(Pin::place) && entry.mandate.is_none() {
+            // The index may have stood for another place.
+            (entry.finished, entry.left, entry.waiting) = (None, None, None);
+        }
+        entry.pin = pin;
+    }
+}
+
+impl Home {
+    /// Some service has one replica for each node.
+    #[must_use]
+    pub fn wants_nodes(&self) -> bool {
+        self.apps
+            .values()
+            .flat_map(|app| &app.spec.services)
+            .any(|service| service.spec.each() == Some(Each::Node))
+    }
+
+    /// As [`HomeInput::Nodes`](super::HomeInput::Nodes), without anything happening.
+    pub fn see_nodes(&mut self, nodes: Vec<NodeSeen>) {
+        self.nodes =
+            nodes.into_iter().map(|node| ((node.cluster.clone(), node.facts.name.clone()), node)).collect();
+    }
+
+    pub(super) fn pin_replicas(&mut self, out: &mut Vec<HomeOutput>) {
+        let mut records = Vec::new();
+        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_in_doubt()) {
+            records.extend(self.pin_changes(app).into_iter().map(|((service, index), pin)| {
+                HomeRecord::Pinned { replica: ReplicaId { app: *uid, service, index }, pin }
+            }));
+        }
+        records.into_iter().for_each(|record| self.record(record, out));
+    }
+
+    /// The replicas whose pins are to change.
+    pub(super) fn pin_changes(&self, app: &App) -> BTreeMap<(ServiceName, u32), Option<Pin>> {
+        let mut changes = BTreeMap::new();
+        let mut pinned: BTreeMap<&ServiceName, BTreeSet<_>> = BTreeMap::new();
+        for (key, pin) in app.replicas.iter().filter_map(|(key, entry)| Some((key, entry.pin.as_ref()?))) {
+            let kept = app.service(&key.0).and_then(|service| self.kept_pin(service, pin));
+            if kept.is_some() {
+                pinned.entry(&key.0).or_default().insert(pin.place());
+            }
+            if kept.as_ref() != Some(pin) {
+                changes.insert(key.clone(), kept);
+            }
+        }
+        for service in &app.spec.services {
+            let Some(each) = service.spec.each() else { continue };
+            let has = pinned.remove(&service.name).unwrap_or_default();
+            let mut new = self.open_places(app, service, each, &has);
+            new.truncate(PINS_MAX.saturating_sub(has.len()));
+            give_indices(app, &service.name, new, &mut changes);
+        }
+        changes
+    }
+
+    /// A pin as it is to be from now on; nothing if its place is to lose its replica.
+    fn kept_pin(&self, service: &ServiceSpec, pin: &Pin) -> Option<Pin> {
+        let is_closed =
+            self.drained.contains(&pin.cluster) || self.written_off.clusters.contains(&pin.cluster);
+        if is_closed || self.clusters.get(&pin.cluster).is_some_and(|facts| !facts.suits(service)) {
+            return None;
+        }
+        match (service.spec.each()?, &pin.node) {
+            (Each::Cluster, None) => Some(pin.clone()),
+            (Each::Node, Some((name, id))) => match self.nodes.get(&(pin.cluster.clone(), name.clone())) {
+                Some(node) => (!node.facts.draining && has_labels(&service.node_selector, &node.facts))
+                    .then(|| node.pin()),
+                None => (!self.watching.others.forgotten.contains(id)).then(|| pin.clone()),
+            },
+            _ => None,
+        }
+    }
+
+    /// The places that could take a replica of the service and have none.
+    fn open_places(
+        &self,
+        app: &App,
+        service: &ServiceSpec,
+        each: Each,
+        has: &BTreeSet<(&ClusterName, Option<&NodeName>)>,
+    ) -> Vec<Pin> {
+        let is_open = |facts: &&ClusterFacts| {
+            facts.reachable
+                && facts.suits(service)
+                && !self.drained.contains(&facts.name)
+                && !self.written_off.clusters.contains(&facts.name)
+        };
+        if each == Each::Cluster {
+            let open =
+                self.clusters.values().filter(is_open).filter(|facts| !has.contains(&(&facts.name, None)));
+            return open.map(|facts| Pin { cluster: facts.name.clone(), node: None }).collect();
+        }
+        let key = (service.name.clone(), u32::MAX);
+        let Some((demand, _)) = app.demand(app.spec.context.uid, &key) else { return Vec::new() };
+        let could = |node: &&NodeSeen| {
+            let is_new = !node.facts.cordoned && !has.contains(&(&node.cluster, Some(&node.facts.name)));
+            self.clusters.get(&node.cluster).filter(|facts| is_new && is_open(facts)).is_some_and(|facts| {
+                let demand = Demand { rules: self.rules_for(app, &key, service, facts), ..demand.clone() };
+                takes(&app.spec.context, &demand, &node.facts)
+            })
+        };
+        self.nodes.values().filter(could).map(NodeSeen::pin).collect()
+    }
+}
+
+/// Gives each new place an index: that of a copy which is there already, so that it runs on; or the lowest that is free.
+fn give_indices(
+    app: &App,
+    service: &ServiceName,
+    new: Vec<Pin>,
+    changes: &mut BTreeMap<(ServiceName, u32), Option<Pin>>,
+) {
+    let is_unpinned = |index: u32, entry: &HomeReplica| {
+        changes.get(&(service.clone(), index)).unwrap_or(&entry.pin).is_none()
+    };
+    let mut loose: Vec<(u32, &HomeMandate)> = app
+        .entries(service)
+        .filter(|(index, entry)| is_unpinned(*index, entry))
+        .filter_map(|(index, entry)| Some((index, entry.mandate.as_ref().filter(|held| !held.recalling)?)))
+        .collect();
+    let is_free = |index: &u32| {
+        app.replica(service, *index).is_none_or(|entry| entry.pin.is_none() && entry.newest().is_none())
+    };
+    let mut free = (0..u32::MAX).filter(is_free);
+    for pin in new {
+        let there = loose.iter().position(|(_, held)| held.node().is_some() && !pin.excludes(held));
+        if let Some(index) = there.map(|at| loose.remove(at).0).or_else(|| free.next()) {
+            changes.insert((service.clone(), index), Some(pin));
+        }
+    }
+}
+
+impl NodeSeen {
+    fn pin(&self) -> Pin {
+        Pin { cluster: self.cluster.clone(), node: Some((self.facts.name.clone(), self.id)) }
+    }
+}
+
+impl ClusterFacts {
+    /// It has the labels that a service asks for, and is in no region that the service excludes.
+    fn suits(&self, service: &ServiceSpec) -> bool {
+        let region = self.labels.get(REGION_LABEL).filter(|_| !service.regions.is_empty());
+        service.cluster_selector.iter().all(|(key, value)| self.labels.get(key) == Some(value))
+            && region.is_none_or(|region| service.regions.contains(region))
+    }
+}

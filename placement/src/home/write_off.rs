@@ -1,0 +1,65 @@
+//! Deletions do not wait for a cluster that an operator has declared lost.
+//!
+//! Its mandates are written off. Should it come back all the same, it is told of them before it may run anything that needs
+//! this home's answer; the tombstone of their application recalls the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codeco_protocol::ids::{ClusterName, ReplicaId};
+use codeco_protocol::token::MandateId;
+
+use super::{Home, HomeOutput, HomeRecord};
+
+/// Most mandates that are remembered; beyond it the tombstone alone recalls one.
+const WRITTEN_OFF_MAX: usize = 4_096;
+
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct WrittenOff {
+    /// Clusters that were declared lost and have not been heard since.
+    pub(super) clusters: BTreeSet<ClusterName>,
+    pub(super) mandates: BTreeMap<(ReplicaId, MandateId), ClusterName>,
+}
+
+impl WrittenOff {
+    pub(super) fn add(&mut self, replica: &ReplicaId, mandate: MandateId, cluster: &ClusterName) {
+        self.mandates.insert((replica.clone(), mandate), cluster.clone());
+        if self.mandates.len() > WRITTEN_OFF_MAX {
+            self.mandates.pop_first();
+        }
+    }
+
+    pub(super) fn of(&self, cluster: &ClusterName) -> impl Iterator<Item = (ReplicaId, MandateId)> {
+        self.mandates.iter().filter(move |(_, of)| *of == cluster).map(|(mandate, _)| mandate.clone())
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = HomeRecord> {
+        let clusters =
+            self.clusters.iter().cloned().map(|cluster| HomeRecord::Founded { cluster, founded: false });
+        let mandates = self.mandates.clone().into_iter();
+        clusters.chain(mandates.map(|((replica, mandate), cluster)| HomeRecord::WrittenOff {
+            replica,
+            mandate,
+            cluster,
+        }))
+    }
+}
+
+impl Home {
+    pub(super) fn write_off(&mut self, out: &mut Vec<HomeOutput>) {
+        let mut records = Vec::new();
+        for (uid, app) in self.apps.iter().filter(|(_, app)| app.deleting && !app.retired) {
+            for ((service, index), entry) in &app.replicas {
+                for held in entry.lost.iter().filter(|held| self.written_off.clusters.contains(&held.cluster))
+                {
+                    let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
+                    records.push(HomeRecord::WrittenOff {
+                        replica,
+                        mandate: held.id,
+                        cluster: held.cluster.clone(),
+                    });
+                }
+            }
+        }
+        records.into_iter().for_each(|record| self.record(record, out));
+    }
+}

@@ -1,0 +1,87 @@
+//! Jobs: a replica that has finished gets no further copy until its specification changes, or its schedule says so.
+//!
+//! The lead writes that down among its records, so it holds whatever becomes of the node and while the home is away. The next
+//! time counts from the end of the last run: runs never overlap, and of the times missed in an outage one is made up for.
+
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::{Leaving, RunPhase};
+use codeco_protocol::token::Token;
+use codeco_protocol::units::{BootTime, WallTime};
+
+use super::replace::Told;
+use super::{Cause, Lead, LeadOutput, Mandate};
+use crate::attempt::Stage;
+
+/// A time of rest further ahead than this was read from a clock that has been set back since.
+const SKEW_MAX_MS: u64 = 600_000;
+
+impl Mandate {
+    /// Its copy has ended, and that is not written down yet. A scheduled run that fails is over too.
+    pub(super) fn has_just_finished(&self) -> bool {
+        let has_ended = match self.placed.run {
+            RunPhase::Finished => self.spec.is_job(),
+            RunPhase::Failed => self.spec.schedule().is_some(),
+            _ => false,
+        };
+        has_ended
+            && self.holds.finished.is_none()
+            && matches!(self.stage, Stage::Held(_))
+            && !self.is_outdated()
+    }
+
+    /// The home's report of a job that has no copy.
+    pub(super) fn told_at_rest(&self) -> Option<Told> {
+        self.holds.finished.filter(|_| self.stage == Stage::Idle)?;
+        let none = || {
+            (Token { epoch: self.epoch, mandate: self.mandate, ..Token::default() }, super::unknown_node())
+        };
+        let (token, node) = self.talk.told.as_ref().map_or_else(none, |told| (told.token, told.node.clone()));
+        Some(Told {
+            token,
+            node,
+            generation: self.spec.generation,
+            run: RunPhase::Finished,
+            leaving: Leaving::No,
+        })
+    }
+}
+
+impl Lead {
+    fn wall(&self, now: BootTime) -> WallTime {
+        WallTime(self.config.booted.0.saturating_add(now.0 / 1_000))
+    }
+
+    /// A specification with a schedule begins by waiting for its first time.
+    pub(super) fn await_first_time(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        if let Some(m) = self.mandates.get(replica).filter(|m| m.spec.schedule().is_some()) {
+            self.record(m.finished_mark(replica, Some(self.wall(now))), out);
+        }
+    }
+
+    /// Writes down the jobs that have ended, and wakes those whose time has come.
+    pub(super) fn tend_jobs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        let wall = self.wall(now);
+        let news = |(replica, m): (&ReplicaId, &Mandate)| {
+            let Some(since) = m.holds.finished else {
+                return m.has_just_finished().then(|| (replica.clone(), Some(wall)));
+            };
+            let next = m.spec.schedule().filter(|_| self.ready && !m.recalled)?.next_after(since)?;
+            match since.0.saturating_sub(wall.0) {
+                ahead if ahead > SKEW_MAX_MS => Some((replica.clone(), Some(wall))),
+                _ => (next <= wall).then(|| (replica.clone(), None)),
+            }
+        };
+        let news: Vec<_> = self.mandates.awake().filter_map(news).collect();
+        for (replica, since) in news {
+            let Some(m) = self.mandates.get(&replica) else { continue };
+            self.record(m.finished_mark(&replica, since), out);
+            if let Some(m) = self.mandates.get_mut(&replica).filter(|_| since.is_none()) {
+                (m.search.cause, m.search.next_try, m.search.idle_since) = (Cause::Scheduled, now, None);
+                // The last run is kept until now, for its log.
+                if m.stage.close() {
+                    m.placed.next_send = now;
+                }
+            }
+        }
+    }
+}

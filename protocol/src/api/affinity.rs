@@ -1,0 +1,98 @@
+//! The fields of a pod spec that choose nodes, as rules of placement. Their meaning is that of Kubernetes' core/v1 `Affinity`.
+
+use serde_json::Value;
+
+use super::placement::Spread;
+use super::plain::items;
+use super::pod::PodSpec;
+use super::selector::Selector;
+use super::warnings::is_filled;
+use crate::demands::{HOSTNAME_LABEL, ZONE_LABEL};
+
+/// The key under which a required node affinity travels among the labels that a node must have. No label can have it.
+pub const NODE_AFFINITY: &str = "(nodeAffinity)";
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+const OR: &str = " or ";
+
+/// Checks labels, read by key, against the value of [`NODE_AFFINITY`]: selectors of which one must match.
+pub fn meets_affinity<'a>(terms: &str, label: impl Fn(&str) -> Option<&'a str>) -> bool {
+    terms.split(OR).any(|term| term.parse::<Selector>().is_ok_and(|selector| selector.matches(&label)))
+}
+
+fn requirement(key: &str, of: &Value) -> String {
+    let values: Vec<&str> = items(of, "values").filter_map(|(_, value)| value.as_str()).collect();
+    let values = values.join(",");
+    match of["operator"].as_str().unwrap_or_default() {
+        "In" => format!("{key} in ({values})"),
+        "NotIn" => format!("{key} notin ({values})"),
+        "Exists" => key.to_owned(),
+        "DoesNotExist" => format!("!{key}"),
+        "Gt" => format!("{key}>{values}"),
+        "Lt" => format!("{key}<{values}"),
+        // No node meets it, and the reason shows the word.
+        unknown => format!("{key} {unknown} ({values})"),
+    }
+}
+
+impl PodSpec {
+    fn affinity(&self) -> &Value {
+        self.other.get("affinity").unwrap_or(&Value::Null)
+    }
+
+    /// Labels that `nodeName` and a required node affinity ask of a node.
+    pub(super) fn node_demands(&self) -> impl Iterator<Item = (String, String)> {
+        let term = |(_, term): (usize, &Value)| {
+            let labels = items(term, "matchExpressions")
+                .map(|(_, of)| requirement(of["key"].as_str().unwrap_or_default(), of));
+            // The only field there is, is the node's name.
+            let fields = items(term, "matchFields").map(|(_, of)| requirement(HOSTNAME_LABEL, of));
+            labels.chain(fields).collect::<Vec<_>>().join(",")
+        };
+        let terms: Vec<String> =
+            items(&self.affinity()["nodeAffinity"][REQUIRED], "nodeSelectorTerms").map(term).collect();
+        let name = self.other.get("nodeName").and_then(Value::as_str).filter(|name| !name.is_empty());
+        let name = name.map(|name| (HOSTNAME_LABEL.to_owned(), name.to_owned()));
+        name.into_iter().chain((!terms.is_empty()).then(|| (NODE_AFFINITY.to_owned(), terms.join(OR))))
+    }
+
+    /// `spread` with the required anti-affinities of the service to itself. `names` are those of service and application.
+    pub(super) fn kept_apart(&self, names: [&str; 2], mut spread: Spread) -> Spread {
+        for (_, term) in items(&self.affinity()["podAntiAffinity"], REQUIRED) {
+            match own_topology(term, names) {
+                Some(HOSTNAME_LABEL) => spread.max_per_node = Some(1),
+                Some(_) => spread.max_per_zone = Some(1),
+                None => {}
+            }
+        }
+        spread
+    }
+
+    /// Paths of the parts of `affinity` that count for nothing.
+    pub(super) fn idle_affinity(&self, names: [&str; 2]) -> Vec<String> {
+        let all = self.affinity();
+        let whole = [
+            ("nodeAffinity", PREFERRED),
+            ("podAffinity", REQUIRED),
+            ("podAffinity", PREFERRED),
+            ("podAntiAffinity", PREFERRED),
+        ];
+        let whole = whole.into_iter().filter(|(kind, when)| is_filled(&all[kind][when]));
+        let foreign =
+            items(&all["podAntiAffinity"], REQUIRED).filter(|(_, term)| own_topology(term, names).is_none());
+        let foreign = foreign.map(|(at, _)| format!("affinity.podAntiAffinity.{REQUIRED}[{at}]"));
+        whole.map(|(kind, when)| format!("affinity.{kind}.{when}")).chain(foreign).collect()
+    }
+}
+
+/// The label by which a term keeps the service's own copies apart. A pod spec comes without the labels of its template, so a
+/// selector that names the service or its application is taken to mean it.
+fn own_topology<'a>(term: &'a Value, names: [&str; 2]) -> Option<&'a str> {
+    let selector = &term["labelSelector"];
+    let listed = items(selector, "matchExpressions").filter(|(_, of)| of["operator"] == "In");
+    let listed = listed.flat_map(|(_, of)| items(of, "values")).map(|(_, value)| value);
+    let mut values =
+        selector["matchLabels"].as_object().into_iter().flat_map(|labels| labels.values()).chain(listed);
+    let is_own = values.any(|value| value.as_str().is_some_and(|value| names.contains(&value)));
+    term["topologyKey"].as_str().filter(|key| is_own && [HOSTNAME_LABEL, ZONE_LABEL].contains(key))
+}

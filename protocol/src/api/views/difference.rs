@@ -1,0 +1,95 @@
+//! Two manifests, compared field by field.
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Most differences that are listed.
+pub const DIFFERENCES_MAX: usize = 1_000;
+
+/// One field that differs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Difference {
+    /// Its path; items with a name are called by it: `spec.codecoapp-msspec[web].podspec.containers[main].image`.
+    pub field: String,
+    /// Its value before; absent if it is new.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<Value>,
+    /// Its value after; absent if it goes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<Value>,
+}
+
+/// One version of an application.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RevisionView {
+    /// Its number.
+    pub generation: u64,
+    /// The manifest as it was applied.
+    pub manifest: Value,
+}
+
+/// The first [`DIFFERENCES_MAX`] fields that differ.
+#[must_use]
+pub fn differences(from: &Value, to: &Value) -> Vec<Difference> {
+    let mut found = Vec::new();
+    compare("", Some(from), Some(to), &mut found);
+    found
+}
+
+fn compare(field: &str, from: Option<&Value>, to: Option<&Value>, found: &mut Vec<Difference>) {
+    if from == to || found.len() == DIFFERENCES_MAX {
+        return;
+    }
+    let before = found.len();
+    if let (Some(from), Some(to)) = (from.and_then(parts), to.and_then(parts)) {
+        let steps: BTreeSet<&String> = from.iter().chain(&to).map(|(step, _)| step).collect();
+        for step in steps {
+            let [from, to] =
+                [&from, &to].map(|all| all.iter().rfind(|(known, _)| known == step).map(|(_, value)| *value));
+            compare(format!("{field}{step}").trim_start_matches('.'), from, to, found);
+        }
+    }
+    // Also a list whose items are the same in another order.
+    if found.len() == before {
+        found.push(Difference { field: field.to_owned(), from: from.cloned(), to: to.cloned() });
+    }
+}
+
+/// The fields of an object, or the items of a list if all have names.
+fn parts(value: &Value) -> Option<Vec<(String, &Value)>> {
+    let name = |item: &Value| {
+        ["serviceName", "name", "channelName"]
+            .iter()
+            .find_map(|key| Some(format!("[{}]", item[key].as_str()?)))
+    };
+    match value {
+        Value::Object(fields) => Some(fields.iter().map(|(key, value)| (format!(".{key}"), value)).collect()),
+        Value::Array(items) => items.iter().map(|item| Some((name(item)?, item))).collect(),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn item_put_before_others_is_one_difference_and_a_new_order_is_one_too() {
+        let (a, b) = (json!({"name": "A", "value": "1"}), json!({"name": "B"}));
+        let fields =
+            |from, to| differences(&from, &to).into_iter().map(|found| found.field).collect::<Vec<_>>();
+        let changed = json!({"env": [b, {"name": "A", "value": "2"}], "args": ["x", "y"]});
+        assert_eq!(
+            fields(json!({"env": [a], "args": ["x"], "gone": 1}), changed),
+            ["args", "env[A].value", "env[B]", "gone"]
+        );
+        assert_eq!(fields(json!({"env": [a, b]}), json!({"env": [b, a]})), ["env"]);
+        assert_eq!(fields(json!({"env": [a]}), json!({"env": [a]})), [""; 0]);
+    }
+}

@@ -1,0 +1,125 @@
+//! The output of a container, or of a command in it, piece by piece.
+
+use std::fmt;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bincode::{Decode, Encode};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Bytes at the end of a log by which that place is found again.
+const WINDOW: usize = 1_024;
+/// Base of the rolling hash (Karp and Rabin, 1987): any large odd number.
+const BASE: u64 = 0x0000_0100_0000_01b3;
+
+/// The place up to which a log has been read. Logs lose their beginnings, so a length alone would not do; and it holds no
+/// text, because it travels in URLs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct LogMark {
+    len: usize,
+    hash: u64,
+}
+
+impl LogMark {
+    /// The end of a log.
+    #[must_use]
+    pub fn end_of(log: &[u8]) -> Self {
+        let window = &log[log.len().saturating_sub(WINDOW)..];
+        Self { len: log.len(), hash: window.iter().rfold(0, |hash, byte| before(*byte, hash)) }
+    }
+
+    /// The part of a later state of that log that is new; all of it if the place is gone.
+    #[must_use]
+    pub fn after(self, log: &[u8]) -> &[u8] {
+        let mut end = self.len.min(log.len());
+        let mut hash = Self::end_of(&log[..end]).hash;
+        let last = (1..WINDOW).fold(1_u64, |power, _| power.wrapping_mul(BASE));
+        while hash != self.hash {
+            if end <= WINDOW {
+                return log;
+            }
+            end -= 1;
+            hash = before(log[end - WINDOW], hash.wrapping_sub(last.wrapping_mul(log[end].into())));
+        }
+        &log[end..]
+    }
+}
+
+fn before(byte: u8, hash: u64) -> u64 {
+    hash.wrapping_mul(BASE).wrapping_add(byte.into())
+}
+
+impl fmt::Display for LogMark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.len, self.hash)
+    }
+}
+
+impl FromStr for LogMark {
+    type Err = std::num::ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (len, hash) = text.split_once('.').unwrap_or((text, ""));
+        Ok(Self { len: len.parse()?, hash: hash.parse()? })
+    }
+}
+
+/// One step of a command in a replica.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[serde(rename_all = "camelCase")]
+pub enum ExecStep {
+    /// Start this program with its arguments.
+    Command(Vec<String>),
+    /// Fetch more output of a command that was started.
+    Session(u32),
+}
+
+/// Without the arguments, which may hold a password.
+impl fmt::Debug for ExecStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ExecStep")
+    }
+}
+
+/// The answer to an [`ExecStep`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ExecView {
+    /// The number to ask for more with.
+    pub session: u32,
+    /// New standard output, in Base64.
+    #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    pub stdout: Vec<u8>,
+    /// New standard error, in Base64.
+    #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    pub stderr: Vec<u8>,
+    /// Its exit code, with the last piece.
+    pub exit_code: Option<u8>,
+}
+
+fn to_base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&STANDARD.encode(bytes))
+}
+
+fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    STANDARD.decode(String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mark_finds_what_is_new_among_equal_lines_and_after_the_beginning_is_lost() {
+        assert_eq!(LogMark::end_of(b"").after(b"a\n"), b"a\n");
+        assert_eq!(LogMark::end_of(b"a\na\n").after(b"a\na\na\n"), b"a\n");
+        let log: Vec<u8> = (0..2_000).flat_map(|line| format!("{line}\n").into_bytes()).collect();
+        let mark = LogMark::end_of(&log[..6_000]);
+        assert_eq!(mark.to_string().parse(), Ok(mark));
+        for lost in [0, 1, 4_000] {
+            assert_eq!(mark.after(&log[lost..]), &log[6_000..], "{lost}");
+        }
+        assert_eq!(mark.after(&log[7_000..]), &log[7_000..]);
+    }
+}

@@ -1,0 +1,199 @@
+//! Times at which a job runs: the five fields of crontab(5) in UTC, its `@daily` and the like, and `@every SPAN`. These are
+//! the forms of a CronJob (kubernetes.io/docs/concepts/workloads/controllers/cron-jobs, «Schedule syntax»).
+
+use std::str::FromStr;
+
+use time::OffsetDateTime;
+
+use crate::api::Quantity as _;
+use crate::units::{Micros, WallTime};
+
+const MINUTE_MS: u64 = 60_000;
+const DAY_MINUTES: u64 = 24 * 60;
+/// Days looked through for the next time: a 29th of February may be eight years away.
+const DAYS_MAX: u64 = 9 * 366;
+const TEXT_MAX: usize = 256;
+const MONTHS: [&str; 12] =
+    ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+
+/// See the module.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Schedule {
+    /// At every multiple of so many milliseconds since 1970.
+    Every(u64),
+    /// At the minutes that all fields name.
+    Calendar(Calendar),
+}
+
+/// The five fields, a bit for each value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Calendar {
+    minutes: u64,
+    hours: u64,
+    days: u64,
+    months: u64,
+    weekdays: u64,
+    /// Both day fields are restricted: then either will do, as crontab(5) says.
+    either_day: bool,
+}
+
+impl FromStr for Schedule {
+    /// The form that was expected.
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let forms = || {
+            "five fields as in a crontab, in UTC (\"30 2 * * mon-fri\"), @daily, or @every 10min".to_owned()
+        };
+        let text = Some(text.trim()).filter(|text| text.len() <= TEXT_MAX).ok_or_else(forms)?;
+        if let Some(span) = text.strip_prefix("@every ") {
+            // Kubernetes reads this span as Go does, where `m` is minutes.
+            let span = span
+                .trim()
+                .strip_suffix('m')
+                .map_or_else(|| span.trim().to_owned(), |rest| format!("{rest}min"));
+            let span = Micros::parse_quantity(&span).ok().filter(|span| *span >= Micros::from_secs(1));
+            return span
+                .map(|span| Self::Every(span.0 / 1_000))
+                .ok_or_else(|| "@every with a span of 1s or more".into());
+        }
+        let text = text.to_ascii_lowercase();
+        let fields = match text.as_str() {
+            "@yearly" | "@annually" => "0 0 1 1 *",
+            "@monthly" => "0 0 1 * *",
+            "@weekly" => "0 0 * * 0",
+            "@daily" | "@midnight" => "0 0 * * *",
+            "@hourly" => "0 * * * *",
+            fields => fields,
+        };
+        let [minute, hour, day, month, weekday] = fields.split_whitespace().collect::<Vec<_>>()[..] else {
+            return Err(forms());
+        };
+        let weekdays = bits("weekday", weekday, (0, 7), &WEEKDAYS)?;
+        let schedule = Self::Calendar(Calendar {
+            minutes: bits("minute", minute, (0, 59), &[])?,
+            hours: bits("hour", hour, (0, 23), &[])?,
+            days: bits("day", day, (1, 31), &[])?,
+            months: bits("month", month, (1, 12), &MONTHS)?,
+            // Sunday is 0 and 7.
+            weekdays: weekdays | weekdays >> 7,
+            either_day: [day, weekday].iter().all(|field| !matches!(*field, "*" | "?")),
+        });
+        schedule.next_after(WallTime(0)).map(|_| schedule).ok_or_else(|| "a day that its month has".into())
+    }
+}
+
+/// The values of a field such as `1,10-20/5`. `names` stand for the values from `least` on.
+fn bits(what: &str, field: &str, (least, most): (usize, usize), names: &[&str]) -> Result<u64, String> {
+    let value = |word: &str| {
+        let named = names.iter().position(|name| *name == word).map(|at| at + least);
+        named.or_else(|| word.parse().ok()).filter(|value| (least..=most).contains(value))
+    };
+    let of_part = |part: &str| {
+        let (range, step) = part.split_once('/').map_or((part, None), |(range, step)| (range, Some(step)));
+        let (from, to) = match range.split_once('-') {
+            _ if matches!(range, "*" | "?") => (least, most),
+            Some((from, to)) => (value(from)?, value(to)?),
+            None => (value(range)?, if step.is_some() { most } else { value(range)? }),
+        };
+        let step = step.map_or(Some(1), |step| step.parse().ok()).filter(|step| *step > 0 && from <= to)?;
+        Some((from..=to).step_by(step).fold(0, |bits, value| bits | 1_u64 << value))
+    };
+    let all = field.split(',').try_fold(0, |bits, part| Some(bits | of_part(part)?));
+    all.ok_or_else(|| format!("{what}s of {least} to {most} in place of {field:?}"))
+}
+
+impl Schedule {
+    /// Its first time after `at`.
+    #[must_use]
+    pub fn next_after(&self, at: WallTime) -> Option<WallTime> {
+        let calendar = match self {
+            Self::Every(span) => return (at.0.checked_div(*span)? + 1).checked_mul(*span).map(WallTime),
+            Self::Calendar(calendar) => calendar,
+        };
+        let first = at.0 / MINUTE_MS + 1;
+        let days = (first / DAY_MINUTES..).take_while(|day| *day < first / DAY_MINUTES + DAYS_MAX);
+        let mut minutes = days
+            .filter(|day| calendar.has_day(*day))
+            .flat_map(|day| (day * DAY_MINUTES).max(first)..(day + 1) * DAY_MINUTES);
+        let is_named =
+            |minute: &u64| has(calendar.minutes, minute % 60) && has(calendar.hours, minute / 60 % 24);
+        minutes.find(is_named).map(|minute| WallTime(minute * MINUTE_MS))
+    }
+}
+
+fn has(bits: u64, value: impl Into<u64>) -> bool {
+    bits >> value.into() & 1 == 1
+}
+
+impl Calendar {
+    /// `day` counts from 1970.
+    fn has_day(&self, day: u64) -> bool {
+        let seconds = i64::try_from(day * DAY_MINUTES * 60).unwrap_or(i64::MAX);
+        let Ok(date) = OffsetDateTime::from_unix_timestamp(seconds) else { return false };
+        let (of_month, of_week) =
+            (has(self.days, date.day()), has(self.weekdays, date.weekday().number_days_from_sunday()));
+        has(self.months, u8::from(date.month()))
+            && if self.either_day { of_month || of_week } else { of_month && of_week }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::api::{parse_rfc3339, rfc3339};
+
+    #[test]
+    fn next_time_is_the_one_that_cron_would_take() {
+        let friday = parse_rfc3339("2027-01-01T02:30:00Z").unwrap();
+        for (text, next) in [
+            ("* * * * *", "2027-01-01T02:31:00"),
+            ("30 2 * * MON-fri", "2027-01-04T02:30:00"),
+            ("*/20 1,3-5 * * *", "2027-01-01T03:00:00"),
+            ("45/5 * * * ?", "2027-01-01T02:45:00"),
+            ("0 0 * * 7", "2027-01-03T00:00:00"),
+            ("0 0 13 * fri", "2027-01-08T00:00:00"),
+            ("0 0 29 feb *", "2028-02-29T00:00:00"),
+            (" @monthly", "2027-02-01T00:00:00"),
+            ("@every 20m", "2027-01-01T02:40:00"),
+            ("@every 2s", "2027-01-01T02:30:02"),
+        ] {
+            let found = text.parse::<Schedule>().unwrap().next_after(friday).unwrap();
+            assert_eq!(rfc3339(found), format!("{next}.000Z"), "{text}");
+        }
+    }
+
+    #[test]
+    fn wrong_schedule_is_refused_with_what_would_do() {
+        for (text, expected) in [
+            ("0 0 * * * *", "five fields"),
+            ("60 * * * *", "minutes of 0 to 59"),
+            ("*/0 * * * *", "minutes of"),
+            ("0 5-3 * * *", "hours of"),
+            ("0 0 30 2 *", "a day that its month has"),
+            ("@every 5ms", "1s or more"),
+        ] {
+            assert!(text.parse::<Schedule>().unwrap_err().contains(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn any_text_is_refused_or_has_a_later_time() {
+        let mut lot = fastrand::Rng::with_seed(1);
+        let words =
+            ["*", "*", "*", "*", "0", "7", "31", "2", "/", "-", ",", "sun", "é", "18446744073709551615"];
+        let mut taken = 0;
+        for _ in 0..5_000 {
+            let mut field =
+                || (0..lot.usize(1..3)).map(|_| words[lot.usize(..words.len())]).collect::<String>();
+            let Ok(schedule) = [(); 5].map(|()| field()).join(" ").parse::<Schedule>() else { continue };
+            let at = WallTime(lot.u64(..1 << 42));
+            assert!(schedule.next_after(at) > Some(at));
+            assert_eq!(schedule.next_after(WallTime(u64::MAX)), None);
+            taken += 1;
+        }
+        assert!(taken > 0);
+    }
+}

@@ -1,0 +1,86 @@
+//! Many changes in a row, some bad, while agents and the hub are killed. The copies themselves write down when they begin and
+//! end.
+
+use std::fs;
+use std::path::Path;
+
+use codeco_tests::history::{app, extremes, history};
+use codeco_tests::{Fleet, Lease, Shape, Story, Watch, mentioning, never, story};
+
+pub(crate) const STORIES: &[Story] =
+    &[story!(changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothing, 4)];
+
+const CHANGES: u32 = 117;
+
+/// A bad version only says that it was tried.
+fn manifest(told: &Path, version: u32, is_bad: bool) -> String {
+    let fails = format!("echo {version} > {}.bad; exit 1; tell() {{", told.display());
+    let text = app(told, version).replace("tell() {", if is_bad { &fails } else { "tell() {" });
+    // A copy may be ended before it has said that it begins.
+    text.replace("trap 'ends;", "trap '[ -z \"$begun\" ] || ends;")
+        .replace("\"$1\" begins", "\"$1\" begins; begun=yes")
+}
+
+fn changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothing() {
+    let mut fleet = Fleet::start(Shape { clusters: 1, nodes: 3, lease: Lease::Steady }).unwrap();
+    let (watch, told) = (Watch::start(fleet.state()), fleet.state().join("history"));
+    let apply = |fleet: &Fleet, version, is_bad, further: &[&str]| {
+        let file = fleet.write_manifest("next", &manifest(&told, version, is_bad)).unwrap();
+        let arguments = [&["apply", "-f", &file], further].concat();
+        fleet
+            .until("the change is taken", |fleet| fleet.codeco(&arguments).map_err(|error| error.to_string()))
+            .unwrap();
+    };
+    apply(&fleet, 0, false, &["--wait"]);
+    let mut lot = fastrand::Rng::with_seed(117);
+    let (mut bad, mut kills) = (0, 0);
+    for version in 1..=CHANGES {
+        let is_bad = version < CHANGES && lot.u8(..4) == 0;
+        apply(&fleet, version, is_bad, &[]);
+        // Most changes are overtaken by the next after their first copy; some get further.
+        let copies = if lot.u8(..4) == 0 { lot.usize(2..=6) } else { 1 };
+        let has_begun = |_: &Fleet| {
+            let tried = fs::read_to_string(told.with_extension("bad")).unwrap_or_default();
+            let begun =
+                history(&told).unwrap().iter().filter(|line| line.begins && line.version == version).count();
+            if begun >= copies || tried.trim() == version.to_string() {
+                Ok(())
+            } else {
+                Err(format!("{begun} of {copies}"))
+            }
+        };
+        fleet.until(&format!("version {version} is started"), has_begun).unwrap();
+        bad += u32::from(is_bad);
+        if lot.u8(..9) == 0 {
+            kills += 1;
+            kill_and_start(&mut fleet, lot.usize(..4).checked_sub(1));
+        }
+    }
+    apply(&fleet, CHANGES, false, &["--wait"]);
+    fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
+    println!("{CHANGES} changes, {bad} of them bad, {kills} kills");
+    let scripts = || mentioning(&format!(" >> {}", told.display()));
+    let is_last = |(_, script): &(u32, String)| script.contains(&format!("$CODECO_INDEX {CHANGES}\""));
+    assert!(scripts().len() >= 6 && scripts().iter().all(is_last), "{:#?}", scripts());
+
+    never("two copies of what may run once", &watch.end().doubles);
+    let lines = history(&told).unwrap();
+    let fewest = ["single", "free"].map(|service| extremes(&lines, service).0);
+    println!("fewest copies at one time: {fewest:?}");
+    never("more copies were away than the budget allows", fewest.iter().filter(|fewest| **fewest < 2));
+    assert!(bad > 20 && kills > 5);
+    fleet.codeco(&["delete", "app/rolled", "--wait"]).unwrap();
+    assert_eq!(scripts(), []);
+    fleet.settle(&[]).unwrap();
+    assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
+}
+
+/// An agent, or the hub.
+fn kill_and_start(fleet: &mut Fleet, agent: Option<usize>) {
+    fleet.local.kill(agent);
+    match agent {
+        Some(at) => fleet.local.start_agent(at).and_then(|()| fleet.local.wait_agent(at)),
+        None => fleet.local.start_hub().and_then(|()| fleet.local.wait_hub()),
+    }
+    .unwrap();
+}

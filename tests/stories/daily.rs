@@ -1,0 +1,114 @@
+//! The commands of every day: plan, history, rollback, restart, exec and logs; a peer found by its name; limits; a cluster that
+//! is gone.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+
+use codeco_console::local::RuntimeKind;
+use codeco_tests::story::Need;
+use codeco_tests::{Story, program, story};
+use serde_json::{Value, json};
+
+use crate::stage::{Stage, scripts, until};
+
+pub(crate) const STORIES: &[Story] = &[
+    story!(change_is_shown_by_field_taken_back_and_followed_in_the_log, 3),
+    story!(command_runs_inside_a_replica_which_finds_its_peer_and_is_held_to_its_limits, 3).needs(&ROOT),
+    story!(application_of_a_cluster_that_is_gone_is_deleted_and_the_cluster_forgotten, 3),
+];
+
+static ROOT: Need = Need::of(|| {
+    (!rustix::process::geteuid().is_root()).then(|| "mounts and control groups need root".into())
+});
+
+fn shop(word: &str) -> Value {
+    let script = format!("for i in 1 2 3; do echo {word}; sleep 0.3; done; exec sleep 1000");
+    scripts("shop", &[("web", &script, json!({}))], &json!({}))
+}
+
+fn change_is_shown_by_field_taken_back_and_followed_in_the_log() {
+    let stage = Stage::new(1, 2, RuntimeKind::Process);
+    stage.put(&shop("one"));
+    assert!(stage.run(&["rollback", "app/shop"]).failed(3).contains("keeps these generations: 1"));
+    let mut follower = Command::new(program());
+    follower.args(["logs", "-f", "shop"]).env("CODECO_CONFIG", stage.contexts()).stdout(Stdio::piped());
+    let mut follower = follower.spawn().unwrap();
+    let mut log = BufReader::new(follower.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(log.by_ref().take(3).collect::<Vec<_>>(), ["one"; 3]);
+
+    let plan = stage.run_with(&["plan", "-f", "-"], &shop("two").to_string()).ok();
+    assert!(plan.contains("~ spec.codecoapp-msspec[web].podspec.containers[main].command: ["), "{plan}");
+    stage.put(&shop("two"));
+    assert_eq!(log.by_ref().take(3).collect::<Vec<_>>(), ["two"; 3], "from the node that it has moved to");
+
+    let (mut labelled, tokens) = (shop("two"), stage.replicas_ready());
+    labelled["metadata"]["labels"] = json!({"team": "a"});
+    stage.put(&labelled);
+    assert_eq!(stage.replicas_ready(), tokens, "a label replaces no copy");
+    let history = stage.run(&["history", "app/shop"]).ok();
+    assert!(
+        history.ends_with("generation 3 (present)\n  + metadata.labels: {\"team\":\"a\"}\n"),
+        "{history}"
+    );
+
+    stage.run(&["restart", "app/shop", "--service", "db"]).failed(3);
+    stage.run(&["restart", "app/shop", "--wait"]).ok();
+    assert_ne!(stage.replicas_ready(), tokens);
+    stage.run(&["rollback", "app/shop", "--to", "1", "--wait"]).ok();
+    assert!(stage.run_with(&["apply", "-f", "-"], &shop("one").to_string()).ok().contains("unchanged"));
+    let told = stage.shows(&["explain", "app/shop"], "1 of 1 copies are ready now");
+    assert!(told.lines().count() == 5 && told.contains("web-0"), "{told}");
+
+    stage.run(&["delete", "app/shop", "--wait"]).ok();
+    log.for_each(drop);
+    assert!(follower.wait().unwrap().success());
+    stage.run(&["explain", "app/shop"]).failed(3);
+}
+
+fn command_runs_inside_a_replica_which_finds_its_peer_and_is_held_to_its_limits() {
+    let stage = Stage::new(1, 2, RuntimeKind::Process);
+    let web = json!({
+        "podspec": {"securityContext": {"runAsUser": 4321}},
+        "serviceChannels": [{"otherService": {"serviceName": "my-db", "port": 5432}}],
+    });
+    stage.put(&scripts(
+        "shop",
+        &[("web", "exec sleep 1000", web), ("my-db", "exec sleep 1000", json!({}))],
+        &json!({}),
+    ));
+    let exec = |script: &'static str| ["exec", "shop/web", "--", "sh", "-c", script];
+    let ran = stage.run(&exec("id -u; echo $MY_DB_SERVICE_PORT; echo no >&2; exit 9"));
+    assert_eq!((ran.code, ran.stdout.as_str(), ran.stderr.as_str()), (9, "4321\n5432\n", "no\n"));
+    assert_eq!(stage.run(&exec("seq 200000")).ok().lines().count(), 200_000);
+    assert!(stage.run(&["exec", "shop/web", "--", "no-such"]).failed(127).contains("no-such was not found"));
+    stage.shows(&exec("getent hosts $MY_DB_SERVICE_HOST"), &stage.udp("edge-1/node-1").ip().to_string());
+
+    let mut greedy = scripts(
+        "greedy",
+        &[("eats", "sleep 1; exec dd if=/dev/zero of=/dev/null bs=150M", json!({}))],
+        &json!({}),
+    );
+    greedy["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0]["resources"] =
+        json!({"limits": {"memory": "32Mi", "cpu": "500m"}});
+    let applied = stage.run_with(&["apply", "-f", "-"], &greedy.to_string());
+    if applied.stderr.contains("resources.limits.cpu, containers[0].resources.limits.memory has no effect") {
+        return println!("this machine lets nobody make control groups, and `apply` has said so");
+    }
+    stage.shows(&["get", "replicas", "--app", "greedy", "-o", "wide"], "ended with signal 9");
+}
+
+fn application_of_a_cluster_that_is_gone_is_deleted_and_the_cluster_forgotten() {
+    let mut stage = Stage::new(2, 1, RuntimeKind::Simulated);
+    stage.clusters_ready();
+    stage.put(&shop("one"));
+    let cluster = stage.list(&["get", "replicas"])[0]["cluster"].as_str().unwrap().to_owned();
+    assert!(stage.run(&["cluster", "forget", &cluster]).failed(1).contains("still answers"));
+    stage.fleet.kill(Some(usize::from(cluster == "edge-2")));
+    stage.run(&["delete", "app/shop"]).ok();
+    until("its node is missed", || {
+        let ran = stage.run(&["cluster", "forget", &cluster]);
+        if ran.code == 0 { Ok(()) } else { Err(ran.stderr) }
+    });
+    stage.put(&shop("one"));
+    assert!(!stage.run(&["get", "clusters"]).ok().contains(&cluster));
+}

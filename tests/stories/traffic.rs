@@ -1,0 +1,222 @@
+//! An HTTP service under steady requests, while a bad version, a good one, a drain, a rebalance and the loss of a node come in
+//! turn. The requests come from a balancer that goes by the API's list of ready copies.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use codeco_console::kubernetes::{Cluster, Part};
+use codeco_console::local::{self, Api};
+use codeco_tests::story::Need;
+use codeco_tests::{
+    CONTAINERS, Fleet, IMAGE, Lease, RealNode, Shape, Story, host, kubernetes, mentioning, never, story,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+pub(crate) const STORIES: &[Story] = &[
+    story!(service_of_pods_answers_every_request_through_changes_moves_and_a_lost_node, 10)
+        .needs(&CONTAINERS),
+    story!(service_of_processes_answers_every_request_through_changes_moves_and_a_lost_node, 4)
+        .needs(&BUSYBOX),
+];
+
+static BUSYBOX: Need = Need::of(|| {
+    Command::new("busybox").output().err().map(|_| "on Debian: apt-get install busybox-static".into())
+});
+
+const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
+static HOST: LazyLock<IpAddr> = LazyLock::new(host);
+/// Pause between two requests.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// All nodes share this machine's network: the port of a copy is 18000, plus ten times the number of its node, plus its index.
+fn manifest(folder: &Path, version: &str) -> String {
+    let (at, pages) = (format!("{}:180${{NODE#node-}}$CODECO_INDEX", *HOST), folder.join(version));
+    let pages = pages.display();
+    // A server goes on answering for a moment after SIGTERM, until its balancer has heard.
+    let serves = format!(
+        "busybox mkdir -p {pages}; echo {version} > {pages}/index.html; trap '' TERM; busybox httpd -f -p {at} -h {pages} & \
+         trap 'sleep 3; exit 0' TERM; wait"
+    );
+    let mut container = json!({
+        "name": "web", "image": IMAGE, "command": ["/bin/sh", "-c", "sleep 0.4; exit 1"],
+        "env": [{"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
+    });
+    if version != "bad" {
+        container["command"][2] = serves.into();
+        let asks = ["/bin/sh", "-c", &format!("busybox wget -q -Y off -O- http://{at}/")];
+        container["readinessProbe"] =
+            json!({"exec": {"command": asks}, "periodSeconds": 1, "timeoutSeconds": 30});
+    }
+    let app = json!({
+        "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "CodecoApp", "metadata": {"name": "shop"},
+        "spec": {
+            "codecoapp-msspec": [{"serviceName": "web", "podspec": {"hostNetwork": true, "containers": [container]}}],
+            "placement": {"replicas": 3},
+        },
+    });
+    app.to_string()
+}
+
+#[derive(Default)]
+struct Balancer {
+    answered: AtomicU64,
+    failed: Mutex<Vec<String>>,
+    /// A request that fails on this node is given to the next copy; anywhere else it has failed.
+    killed: OnceLock<String>,
+    ends: AtomicBool,
+}
+
+impl Balancer {
+    fn start(fleet: &Fleet) -> (Arc<Self>, JoinHandle<()>) {
+        let (balancer, api) =
+            (Arc::<Self>::default(), Api::new(&fleet.local.access().unwrap(), Vec::new()).unwrap());
+        let own = Arc::clone(&balancer);
+        let thread = std::thread::spawn(move || {
+            for turn in (0..).take_while(|_| !own.ends.load(Ordering::SeqCst)) {
+                match api
+                    .list("replicas")
+                    .map_err(|error| error.to_string())
+                    .and_then(|replicas| own.request(replicas, turn))
+                {
+                    Ok(()) => drop(own.answered.fetch_add(1, Ordering::SeqCst)),
+                    Err(why) => own.failed.lock().unwrap().push(why),
+                }
+                std::thread::sleep(PAUSE);
+            }
+        });
+        (balancer, thread)
+    }
+
+    fn request(&self, replicas: Vec<Value>, turn: usize) -> Result<(), String> {
+        let ready: Vec<&Value> = replicas.iter().filter(|replica| replica["ready"] == true).collect();
+        for copy in ready.iter().cycle().skip(turn % ready.len().max(1)).take(ready.len()) {
+            let node = copy["node"].as_str().unwrap();
+            let port = format!("180{}{}", node.trim_start_matches("node-"), copy["index"]).parse().unwrap();
+            match local::get(SocketAddr::new(*HOST, port), "/") {
+                Ok((200, _)) => return Ok(()),
+                _ if self.killed.get().is_some_and(|killed| killed == node) => {}
+                failure => return Err(format!("{failure:?} from {copy}")),
+            }
+        }
+        Err(format!("no copy is ready: {}", Value::from(replicas)))
+    }
+
+    /// Waits for further requests, so that each step has had some.
+    fn passed(&self, fleet: &Fleet, step: &str) {
+        let count = || self.answered.load(Ordering::SeqCst);
+        let enough = count() + 30;
+        let waited = fleet.until(step, |_| if count() >= enough { Ok(()) } else { Err(count().to_string()) });
+        never(&format!("a request has failed: {step}"), self.failed.lock().unwrap().iter().take(3));
+        waited.unwrap();
+        println!("{step}: {} requests answered so far, none failed", count());
+    }
+}
+
+/// Waits until three copies are ready, none else is heard of, and their nodes are as wanted.
+fn settled(fleet: &Fleet, wanted: impl Fn(&[String]) -> bool) {
+    let look = |fleet: &Fleet| {
+        let mut copies = fleet.replicas().map_err(|error| error.to_string())?;
+        copies.retain(|copy| !copy.stale);
+        let nodes: Vec<String> = copies
+            .iter()
+            .filter(|copy| copy.ready)
+            .filter_map(|copy| Some(copy.node.as_ref()?.to_string()))
+            .collect();
+        if (copies.len(), nodes.len()) == (3, 3) && wanted(&nodes) {
+            Ok(())
+        } else {
+            Err(format!("{copies:#?}"))
+        }
+    };
+    fleet.until("three copies serve", look).unwrap();
+}
+
+/// `kill` ends all that runs on the third node beside its agent.
+fn play(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
+    let apply = |version: &str, further: &[&str]| {
+        let file = fleet.write_manifest(version, &manifest(fleet.state(), version)).unwrap();
+        fleet.codeco(&[&["apply", "-f", &file], further].concat()).unwrap();
+    };
+    let has_third = |nodes: &[String]| nodes.iter().any(|node| node == "node-3");
+    apply("first", &["--wait"]);
+    let (balancer, thread) = Balancer::start(&fleet);
+    let tokens = || {
+        fleet
+            .replicas()
+            .unwrap()
+            .into_iter()
+            .filter(|copy| copy.ready)
+            .map(|copy| copy.token)
+            .collect::<Vec<_>>()
+    };
+    let first = tokens();
+
+    apply("bad", &[]);
+    let stalled = |fleet: &Fleet| {
+        let told = fleet.codeco(&["describe", "app/shop"]).map_err(|error| error.to_string())?;
+        if told.contains("RolloutStalled")
+            && told.contains("does not get ready: container web ended with exit status 1")
+        {
+            Ok(told)
+        } else {
+            Err(told)
+        }
+    };
+    println!("{}", fleet.until("status and events say that the change has stopped", stalled).unwrap());
+    assert_eq!(tokens(), first, "every healthy copy runs on");
+    balancer.passed(&fleet, "a bad version");
+
+    apply("second", &["--wait"]);
+    assert!(tokens().iter().any(|token| !first.contains(token)));
+    settled(&fleet, has_third);
+    balancer.passed(&fleet, "a good version");
+
+    fleet.codeco(&["drain", "edge-1/node-3"]).unwrap();
+    settled(&fleet, |nodes| !has_third(nodes));
+    balancer.passed(&fleet, "a drain");
+
+    fleet.codeco(&["uncordon", "edge-1/node-3"]).unwrap();
+    let moves = |fleet: &Fleet| {
+        let told = fleet
+            .codeco(&["rebalance", "edge-1", "--apply", "-o", "json"])
+            .map_err(|error| error.to_string())?;
+        if told.contains("node-3") { Ok(()) } else { Err(told) }
+    };
+    fleet.until("a copy is moved to the node that is open again", moves).unwrap();
+    settled(&fleet, has_third);
+    balancer.passed(&fleet, "a rebalance");
+
+    balancer.killed.set("node-3".to_owned()).unwrap();
+    fleet.local.kill(Some(2));
+    kill(&fleet);
+    settled(&fleet, |nodes| !has_third(nodes));
+    balancer.passed(&fleet, "the loss of a node");
+    balancer.ends.store(true, Ordering::SeqCst);
+    thread.join().unwrap();
+}
+
+fn service_of_processes_answers_every_request_through_changes_moves_and_a_lost_node() {
+    play(Fleet::start(SHAPE).unwrap(), |fleet| {
+        for (guard, _) in mentioning(&fleet.local.agents()[2].state.join("guard").display().to_string()) {
+            kill_process(Pid::from_raw(guard.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
+        }
+    });
+}
+
+fn service_of_pods_answers_every_request_through_changes_moves_and_a_lost_node() {
+    let (tools, folder) = (kubernetes(), codeco_tests::folder("codeco-traffic-").unwrap());
+    let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
+    // It would play the kubelets of real nodes as well.
+    cluster.kill(Part::Kwok);
+    let [_first, _second, third] = ["node-1", "node-2", "node-3"]
+        .map(|name| RealNode::start(&tools, &cluster, folder.path(), name).unwrap());
+    let fleet =
+        Fleet::start_placed(SHAPE, false, |local| local.run_pods("edge-1", &cluster.kubeconfig())).unwrap();
+    play(fleet, |_| drop(third));
+}
