@@ -33,6 +33,8 @@ pub(crate) struct Oracle {
     generations: BTreeMap<(AppUid, ServiceName), u64>,
     deleting: BTreeSet<AppUid>,
     removed: BTreeSet<AppUid>,
+    /// Mandates that a deletion has not waited for, until their cluster has handed them back.
+    written_off: BTreeSet<(ReplicaId, MandateId)>,
     /// Generation of every promise ever written.
     promised: BTreeMap<(ReplicaId, Token), u64>,
     /// What leads have ordered to stop, for good reason.
@@ -103,7 +105,11 @@ impl Oracle {
                 self.recalled.insert((replica.clone(), *mandate));
                 self.unwanted.insert((replica.clone(), *mandate));
             }
+            HomeRecord::WrittenOff { replica, mandate, .. } => {
+                self.written_off.insert((replica.clone(), *mandate));
+            }
             HomeRecord::HandedBack { replica, mandate } => {
+                self.written_off.remove(&(replica.clone(), *mandate));
                 self.returned.insert((replica.clone(), *mandate));
                 // A snapshot may bring its copy back.
                 self.unwanted.insert((replica.clone(), *mandate));
@@ -287,10 +293,11 @@ impl World {
         let LedgerRecord::Committed { replica, token, spec } = record else { return Ok(()) };
         let known = self.oracle.promised.insert((replica.clone(), *token), spec.generation);
         // A node that lost its journal writes down again what it still runs; only new promises count.
-        // A site from a snapshot runs what needs no lease until its home has heard of that.
-        let may_return = self.chores.home_is_alone
-            || (self.chores.kind == Some(Chore::SiteSnapshot)
-                && spec.partition == PartitionPolicy::Autonomous);
+        // A site from a snapshot, or one that was declared lost, runs what needs no lease until its home has heard of that.
+        let is_unheard = self.chores.kind == Some(Chore::SiteSnapshot)
+            || self.oracle.written_off.contains(&(replica.clone(), token.mandate));
+        let may_return =
+            self.chores.home_is_alone || (is_unheard && spec.partition == PartitionPolicy::Autonomous);
         let is_new = known.is_none() && !may_return;
         check(!is_new || !self.oracle.removed.contains(&replica.app), Invariant::Deleted, || {
             format!("{:?} promises {replica} {token}", self.nodes[node].config.id)

@@ -12,6 +12,7 @@ fn schedules_of_a_hundred_seeds_break_no_invariant_and_meet_every_fault() {
 #[test]
 fn schedules_with_rare_meetings_of_chores_and_faults_break_no_invariant() {
     for seed in [
+        323,
         6_005_844,
         6_013_783,
         7_003_538,
@@ -32,6 +33,7 @@ fn schedules_with_rare_meetings_of_chores_and_faults_break_no_invariant() {
         13_084_524,
         1_798_272_353_110_212,
         1_798_272_353_141_013,
+        1_798_288_149_000_099,
     ] {
         run(seed, false).unwrap_or_else(|failure| panic!("{failure}"));
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use codeco_placement::home::HomeRecord;
 use codeco_placement::ledger::LedgerRecord;
 use codeco_protocol::ids::{AppUid, ReplicaId};
-use codeco_protocol::token::Token;
+use codeco_protocol::token::{MandateId, Token};
 
 use crate::invariant::{Invariant, Violation, check};
 
@@ -16,6 +16,8 @@ pub(crate) struct Deleted {
     /// By whom.
     deleting: BTreeSet<(usize, AppUid)>,
     promised: BTreeSet<(ReplicaId, Token)>,
+    /// Mandates of a cluster that was declared lost, perhaps wrongly: it acts on them until it has handed them back.
+    written_off: BTreeSet<(ReplicaId, MandateId)>,
 }
 
 impl Deleted {
@@ -31,21 +33,31 @@ impl Deleted {
             HomeRecord::Removed { app } if self.deleting.contains(&(at, *app)) => {
                 self.removed.insert(*app);
             }
+            HomeRecord::WrittenOff { replica, mandate, .. } => {
+                self.written_off.insert((replica.clone(), *mandate));
+            }
+            HomeRecord::HandedBack { replica, mandate } => {
+                self.written_off.remove(&(replica.clone(), *mandate));
+            }
             _ => {}
         }
+    }
+
+    fn has_ended(&self, replica: &ReplicaId, token: Token) -> bool {
+        self.removed.contains(&replica.app) && !self.written_off.contains(&(replica.clone(), token.mandate))
     }
 
     pub(crate) fn ledger_wrote(&mut self, node: &str, record: &LedgerRecord) -> Result<(), Violation> {
         let LedgerRecord::Committed { replica, token, .. } = record else { return Ok(()) };
         // A node that lost its journal writes down again what it still runs; only new promises count.
         let is_new = self.promised.insert((replica.clone(), *token));
-        check(!is_new || !self.removed.contains(&replica.app), Invariant::Deleted, || {
+        check(!is_new || !self.has_ended(replica, *token), Invariant::Deleted, || {
             format!("{node} promises {replica} {token}")
         })
     }
 
     pub(crate) fn started(&self, node: &str, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
-        check(!self.removed.contains(&replica.app), Invariant::Deleted, || {
+        check(!self.has_ended(replica, token), Invariant::Deleted, || {
             format!("{replica} {token} starts on {node}")
         })
     }
