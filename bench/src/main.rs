@@ -5,7 +5,6 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod actor_call;
-mod admission;
 mod bars;
 mod churn;
 mod energy;
@@ -60,8 +59,6 @@ enum Bench {
     /// One process of `actor-call`; started by it.
     #[command(hide = true)]
     ActorCallProcess(actor_call::ProcessOptions),
-    /// Nodes for replicas, one at a time: time and quality of decisions, beside a look at every node.
-    Admission(admission::Options),
     /// A cluster over days: applications come and go, nodes are lost; ours beside the policies of known schedulers.
     Churn(churn::Options),
     /// What a mixed fleet draws over some days, by our policy and by those of known schedulers.
@@ -132,7 +129,6 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
             actor_call::run_process(options)?;
             Ok(None)
         }
-        Bench::Admission(options) => Ok(Some(admission::run(options, arguments.seed, bars)?)),
         Bench::Churn(options) => Ok(Some(churn::run(options, arguments.seed, bars)?)),
         Bench::Energy(options) => Ok(Some(energy::run(options, arguments.seed, bars)?)),
         Bench::Failover(options) => Ok(Some(failover::run(options, arguments.seed, bars)?)),

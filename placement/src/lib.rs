@@ -9,7 +9,6 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod admission;
 pub mod advice;
 pub mod attempt;
 pub mod brake;
