@@ -5,7 +5,8 @@ use std::path::Path;
 use codeco_protocol::wire::WireMessage;
 
 pub use crate::acm::api::api_tokens;
-use crate::journal::{JournalError, format};
+use codeco_protocol::journal as format;
+use codeco_protocol::journal::JournalError;
 pub use codeco_session::hostile::{
     samples as session_samples, session_answer, session_frame, session_request,
 };

@@ -13,73 +13,13 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
-use codeco_protocol::wire::{WireError, WireMessage};
-
-pub mod format;
-
-pub use format::FORMAT;
-#[doc(hidden)]
-pub use format::crc32;
-use format::{FORMAT_OLDEST_READ, HEADER_LEN, header};
+use codeco_protocol::journal::{self as format, HEADER_LEN, JournalError, header};
+use codeco_protocol::wire::WireMessage;
 
 /// Largest journal that is opened, in bytes.
 pub const JOURNAL_LEN_MAX: u64 = 1 << 30;
 /// A journal is compacted once it is this long and most of it is history.
 const COMPACT_FROM: u64 = 1 << 20;
-
-/// Why a journal could not be opened, read or written.
-#[derive(Debug, thiserror::Error)]
-pub enum JournalError {
-    /// The file system refused. After a failed write the journal takes no more records: what is on disk is unknown
-    /// until it is opened again.
-    #[error("journal {path}: cannot {action}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What was tried.
-        action: &'static str,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// Not a journal, or of a version this one cannot read. The file was left untouched.
-    #[error(
-        "journal {path}: found {found}, expected a CODECO journal of format {FORMAT_OLDEST_READ} to {FORMAT}; \
-         it was left untouched"
-    )]
-    Format {
-        /// The file.
-        path: PathBuf,
-        /// What its header says.
-        found: String,
-    },
-    /// A record does not check. The file was left untouched.
-    #[error(
-        "journal {path}: corrupt at byte {at}: {detail}; it was left untouched. Restore the file, or move it away \
-         to start a new life of this member without its promises"
-    )]
-    Corrupt {
-        /// The file.
-        path: PathBuf,
-        /// Where.
-        at: u64,
-        /// What does not check.
-        detail: String,
-    },
-    /// A record is too long. Nothing was written.
-    #[error("journal {path}: {source}; nothing was written")]
-    Record {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: WireError,
-    },
-    /// An earlier write failed. Nothing was written.
-    #[error("journal {path}: an earlier write failed; restart the process to read what is on disk")]
-    Broken {
-        /// The file.
-        path: PathBuf,
-    },
-}
 
 /// A journal of records of one type.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::thread::ScopedJoinHandle;
 
 use clap::Args;
-use codeco_simulations::churn::{Failed, OURS, Outcome, outcomes};
+use codeco_workloads::churn::{Failed, OURS, Outcome, outcomes};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples, confidence};

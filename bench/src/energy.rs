@@ -8,8 +8,8 @@
 
 use std::path::PathBuf;
 
-use codeco_simulations::energy::{Fleet, Totals, days, fleet, parse, play};
-use codeco_simulations::policies::{
+use codeco_workloads::energy::{Fleet, Totals, days, fleet, parse, play};
+use codeco_workloads::policies::{
     BestFit, Curve, DotProduct, KubeScheduler, Nomad, Peaks, Policy, Scorer, Sparrow, TwoChoices, Watts,
 };
 

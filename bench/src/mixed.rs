@@ -4,9 +4,9 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use codeco_simulations::mixed::{Case, Planted, case, optima, planted};
-use codeco_simulations::reassignment::{Limits, solve};
 use codeco_solver::check;
+use codeco_workloads::mixed::{Case, Planted, case, optima, planted};
+use codeco_workloads::reassignment::{Limits, solve};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};

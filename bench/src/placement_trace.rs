@@ -7,10 +7,10 @@
 
 use std::path::PathBuf;
 
-use codeco_simulations::policies::{
+use codeco_workloads::policies::{
     BestFit, DotProduct, Fgd, Foresight, KubeScheduler, Mix, Nomad, Policy, Scorer, Sparrow, TwoChoices,
 };
-use codeco_simulations::traces::{Figures, Trace, arrivals, play, read};
+use codeco_workloads::traces::{Figures, Trace, arrivals, play, read};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};

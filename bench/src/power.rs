@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use codeco_actors::energy::power_at;
 use codeco_protocol::units::MilliWatts;
-use codeco_simulations::energy::cells;
+use codeco_workloads::energy::cells;
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};

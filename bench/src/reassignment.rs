@@ -11,8 +11,8 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use codeco_simulations::reassignment::{Limits, solve};
 use codeco_solver::check;
+use codeco_workloads::reassignment::{Limits, solve};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples, median};

@@ -9,8 +9,8 @@ mod loss;
 use std::time::Duration;
 
 use clap::Args;
-use codeco_simulations::rebalance::{Fleet, drifted};
 use codeco_solver::{Costs, Search, check, moves};
+use codeco_workloads::rebalance::{Fleet, drifted};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};

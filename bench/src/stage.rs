@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use codeco_console::local::{LocalFleet, LocalOptions, RuntimeKind};
 use codeco_protocol::api::List;
-use codeco_protocol::identity::write_private;
+use codeco_transport::identity::write_private;
 use serde::de::DeserializeOwned;
 
 pub(crate) type Error = Box<dyn std::error::Error>;

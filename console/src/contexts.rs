@@ -8,7 +8,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::codes;
-use codeco_protocol::identity::{FileError, read_private, write_private};
+use codeco_transport::identity::{FileError, read_private, write_private};
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{ExitClass, Failure};

@@ -12,6 +12,7 @@
 pub mod advice;
 pub mod attempt;
 pub mod brake;
+pub mod clusters;
 pub mod contact;
 pub mod cores;
 pub mod decision;
@@ -27,7 +28,9 @@ pub mod pods;
 pub mod rebalance;
 pub mod rules;
 pub mod score;
+pub mod senders;
 pub mod slot;
+pub mod spec;
 pub mod takeover;
 pub mod telling;
 pub mod together;

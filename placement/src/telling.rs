@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_membership::{OwnState, Views};
 use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::gossip::{
-    AppFact, BrakeFact, ClusterFact, ElectorateFact, Fact, OwnState, ReplicaFact, ReplicaState, Views,
-    VoterFact,
+    AppFact, BrakeFact, ClusterFact, ElectorateFact, Fact, ReplicaFact, ReplicaState, VoterFact,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::messages::{HeldPhase, NodeFacts, RunPhase};

@@ -16,7 +16,6 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use quinn::{ReadError, ReadExactError, RecvStream, SendStream};
 
 /// Length of the envelope, in bytes.
 pub const ENVELOPE_LEN: usize = 8;
@@ -255,62 +254,15 @@ pub fn kind_of(frame: &[u8]) -> Result<u16, WireError> {
     Ok(u16::from_le_bytes([envelope[0], envelope[1]]))
 }
 
-/// Sends one frame, waiting at most `deadline` for flow control.
-///
-/// # Errors
-/// [`WireError::TooLong`], [`WireError::Deadline`] or [`WireError::Stream`]; after the last two a part of the frame
-/// may have been sent, so the stream must be reset.
-pub async fn write_frame<M: WireMessage>(
-    stream: &mut SendStream,
-    message: &M,
-    deadline: Duration,
-) -> Result<(), WireError> {
-    let frame = encode(message)?;
-    match tokio::time::timeout(deadline, stream.write_all(&frame)).await {
-        Err(_) => Err(WireError::Deadline { kind: M::KIND, deadline }),
-        Ok(Err(e)) => Err(WireError::Stream { kind: M::KIND, detail: e.to_string() }),
-        Ok(Ok(())) => Ok(()),
-    }
-}
-
-/// Receives one frame within `deadline`. Memory for the message is taken only once the envelope has passed.
-///
-/// # Errors
-/// Every [`WireError`]; [`WireError::Ended`] if the peer finished the stream between two frames.
-pub async fn read_frame<M: WireMessage>(stream: &mut RecvStream, deadline: Duration) -> Result<M, WireError> {
-    match tokio::time::timeout(deadline, read_frame_unhurried(stream)).await {
-        Err(_) => Err(WireError::Deadline { kind: M::KIND, deadline }),
-        Ok(result) => result,
-    }
-}
-
-async fn read_frame_unhurried<M: WireMessage>(stream: &mut RecvStream) -> Result<M, WireError> {
-    let failed = |expected| {
-        move |error: ReadExactError| match error {
-            ReadExactError::FinishedEarly(found) => WireError::Truncated { found, expected },
-            ReadExactError::ReadError(ReadError::ConnectionLost(e)) => {
-                WireError::Stream { kind: M::KIND, detail: e.to_string() }
-            }
-            ReadExactError::ReadError(e) => WireError::Stream { kind: M::KIND, detail: e.to_string() },
-        }
-    };
-    let mut envelope = [0; ENVELOPE_LEN];
-    stream.read_exact(&mut envelope).await.map_err(|error| match error {
-        ReadExactError::FinishedEarly(0) => WireError::Ended { kind: M::KIND },
-        error => failed(ENVELOPE_LEN)(error),
-    })?;
-    let len = check_envelope::<M>(&envelope)?;
-    let mut body = vec![0; len];
-    stream.read_exact(&mut body).await.map_err(failed(ENVELOPE_LEN + len))?;
-    M::from_body(&body)
-}
-
 fn split_envelope(frame: &[u8]) -> Result<(&[u8; ENVELOPE_LEN], &[u8]), WireError> {
     frame.split_first_chunk().ok_or(WireError::Truncated { found: frame.len(), expected: ENVELOPE_LEN })
 }
 
 /// The length of the message, once everything the envelope says is acceptable.
-fn check_envelope<M: WireMessage>(frame: &[u8]) -> Result<usize, WireError> {
+///
+/// # Errors
+/// The [`WireError`] that names the fault in the envelope.
+pub fn check_envelope<M: WireMessage>(frame: &[u8]) -> Result<usize, WireError> {
     let ([k0, k1, f0, f1, l0, l1, l2, l3], _) = split_envelope(frame)?;
     let kind = u16::from_le_bytes([*k0, *k1]);
     let flags = u16::from_le_bytes([*f0, *f1]);

@@ -1,6 +1,6 @@
 //! What the membership promises, played for several seeds and sizes.
 
-use codeco_protocol::gossip::RingConfig;
+use codeco_membership::RingConfig;
 use codeco_simulations::membership::{CHURN, Effort, Row, run};
 
 /// More of it: `cargo run --release -p codeco-simulations --bin membership -- --nodes 10,100,1000`.

@@ -3,7 +3,8 @@
 #![cfg(debug_assertions)]
 
 use codeco_placement::rules::Rule;
-use codeco_simulations::{Chore, Invariant, run};
+use codeco_simulations::Invariant;
+use codeco_simulations::schedules::{Chore, run};
 
 /// The search begins at `first` and goes round. A seed that is known to break the promise saves seconds there; any other
 /// gives the same verdict.

@@ -1,6 +1,6 @@
 //! Schedules of faults: some in every test run, many more through the binary of the same name.
 
-use codeco_simulations::{run, run_seeds};
+use codeco_simulations::schedules::{run, run_seeds};
 
 #[test]
 fn schedules_of_a_hundred_seeds_break_no_invariant_and_meet_every_fault() {

@@ -149,7 +149,7 @@ impl Fleet {
             "contexts": [{"name": "test", "server": access.server, "ca": access.ca, "token": access.token,
                           "members": self.local.apis()}],
         });
-        codeco_protocol::identity::write_private(&self.contexts, context.to_string().as_bytes()).map_err(
+        codeco_transport::identity::write_private(&self.contexts, context.to_string().as_bytes()).map_err(
             |e| Trouble::Command { command: "(writing the file of contexts)".into(), said: e.to_string() },
         )
     }
@@ -224,7 +224,7 @@ impl Fleet {
         });
         let failed = |said| Trouble::Command { command: arguments.join(" "), said };
         let path = self.contexts.with_file_name("at.yaml");
-        codeco_protocol::identity::write_private(&path, context.to_string().as_bytes())
+        codeco_transport::identity::write_private(&path, context.to_string().as_bytes())
             .map_err(|e| failed(e.to_string()))?;
         let mut command = self.command(arguments);
         let output = command.env("CODECO_CONFIG", &path).stdin(Stdio::null()).output();

@@ -4,8 +4,8 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-use codeco_actors::journal::JournalError;
 use codeco_console::local::LocalError;
+use codeco_protocol::journal::JournalError;
 
 use crate::story::note;
 

@@ -8,19 +8,18 @@ use std::time::Duration;
 
 use codeco_actors::fabric::inspect;
 use codeco_protocol::gossip::{GossipMessage, Probe, SealedDelta};
-use codeco_protocol::identity::{
+use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
+use codeco_protocol::messages::{ControlBatch, ControlMessage};
+use codeco_protocol::wire;
+use codeco_session::{Binding, Limits, Sessions};
+use codeco_tests::PATIENCE;
+use codeco_transport::identity::{
     ALPN_JOIN, CERTIFICATE_LIFE, Ca, Credentials, CredentialsSlot, Expected, JoinReply, JoinRequest,
     JoinToken, MemberKey, SpiffeId, TrustClock, TrustDomain, Validity, join_client_config,
 };
-use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
-use codeco_protocol::messages::{ControlBatch, ControlMessage};
-use codeco_protocol::transport::{PeerConnection, StreamKind, Transport, TransportConfig};
-use codeco_protocol::wire;
-use codeco_session::{Binding, Limits, Sessions};
+use codeco_transport::{PeerConnection, StreamKind, Transport, TransportConfig};
 use quinn::crypto::rustls::QuicClientConfig;
 use tokio::time::timeout;
-
-use codeco_tests::PATIENCE;
 
 /// Somewhere on loopback.
 pub(crate) fn loopback() -> SocketAddr {
@@ -104,21 +103,21 @@ pub(crate) async fn gossip(as_whom: &Credentials, to: SocketAddr, messages: &[Go
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
     for message in messages {
         // The peer may have had enough.
-        if wire::write_frame(&mut send, message, PATIENCE).await.is_err() {
+        if codeco_transport::write_frame(&mut send, message, PATIENCE).await.is_err() {
             return;
         }
     }
     let _ = send.finish();
     // Acknowledged, or refused with the connection.
     let _ = timeout(PATIENCE, send.stopped()).await.expect("the peer reads what it is told");
-    connection.close(codeco_protocol::transport::CloseReason::Unneeded);
+    connection.close(codeco_transport::CloseReason::Unneeded);
 }
 
 /// What `to` passes on of another member of its cluster, from the beginning, with that one's signatures.
 pub(crate) async fn overhear(as_whom: &Credentials, to: SocketAddr) -> SealedDelta {
     let (_transport, connection) = connected(as_whom, to).await;
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
-    wire::write_frame(&mut send, &GossipMessage::Offer(Vec::new()), PATIENCE).await.unwrap();
+    codeco_transport::write_frame(&mut send, &GossipMessage::Offer(Vec::new()), PATIENCE).await.unwrap();
     let heard = async {
         loop {
             let (kind, _send, mut receive) = connection.accept_bi().await.unwrap();
@@ -126,12 +125,12 @@ pub(crate) async fn overhear(as_whom: &Credentials, to: SocketAddr) -> SealedDel
                 continue;
             }
             loop {
-                match wire::read_frame::<GossipMessage>(&mut receive, PATIENCE).await.unwrap() {
+                match codeco_transport::read_frame::<GossipMessage>(&mut receive, PATIENCE).await.unwrap() {
                     GossipMessage::Sealed(sealed) if sealed.owner != *connection.identity() => return sealed,
                     GossipMessage::Offer(marks) => {
                         let nothing = marks.into_iter().map(|(owner, _)| (owner, Default::default()));
                         let ask = GossipMessage::Have(nothing.collect());
-                        wire::write_frame(&mut send, &ask, PATIENCE).await.unwrap();
+                        codeco_transport::write_frame(&mut send, &ask, PATIENCE).await.unwrap();
                     }
                     _ => {}
                 }
@@ -139,7 +138,7 @@ pub(crate) async fn overhear(as_whom: &Credentials, to: SocketAddr) -> SealedDel
         }
     };
     let sealed = timeout(PATIENCE, heard).await.expect("facts are passed on within a cluster");
-    connection.close(codeco_protocol::transport::CloseReason::Unneeded);
+    connection.close(codeco_transport::CloseReason::Unneeded);
     sealed
 }
 
@@ -185,8 +184,8 @@ pub(crate) async fn join(ca: &Ca, to: SocketAddr, token: &JoinToken, wish: &str)
     send.write_all(&[StreamKind::Join.byte()]).await.unwrap();
     let (id, secret) = (token.id, token.secret.clone());
     let request = JoinRequest { token: id, secret, signing_request: request.der().to_vec() };
-    wire::write_frame(&mut send, &request, PATIENCE).await.unwrap();
-    match wire::read_frame::<JoinReply>(&mut receive, PATIENCE).await.unwrap() {
+    codeco_transport::write_frame(&mut send, &request, PATIENCE).await.unwrap();
+    match codeco_transport::read_frame::<JoinReply>(&mut receive, PATIENCE).await.unwrap() {
         JoinReply::Granted(grant) | JoinReply::Founder(grant) => {
             let id = SpiffeId::of_certificate(&grant.certificate).unwrap();
             Ok(id.within(ca.trust_domain()).unwrap())

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::stage::{Stage, codeco, until, workspace};
 use codeco_console::local::{RuntimeKind, free_address};
 use codeco_protocol::api::{DecisionLevel, DecisionView, List};
 use codeco_tests::{Story, story};
 use serde_json::Value;
+
+use crate::stage::{Stage, codeco, until, workspace};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(application_is_applied_shown_explained_read_and_deleted_without_a_trace, 5).first(),
@@ -204,11 +205,11 @@ fn command_without_a_hub_says_what_is_wrong_and_what_to_do_next() {
         none.contains("no context is in use") && none.contains("next: start a fleet with `codeco dev`"),
         "{none}"
     );
-    let ca = codeco_protocol::identity::Ca::create(
-        &codeco_protocol::identity::TrustDomain::new("fleet.example").unwrap(),
-        codeco_protocol::identity::TrustClock::system().now(),
+    let ca = codeco_transport::identity::Ca::create(
+        &codeco_transport::identity::TrustDomain::new("fleet.example").unwrap(),
+        codeco_transport::identity::TrustClock::system().now(),
     );
-    let ca = codeco_protocol::identity::certificate_pem(ca.unwrap().certificate());
+    let ca = codeco_transport::identity::certificate_pem(ca.unwrap().certificate());
     let nobody = free_address().unwrap();
     let access = serde_json::json!({
         "server": format!("https://{nobody}"), "ca": ca, "token": "codeco-api.viewer.AAAA",

@@ -7,19 +7,20 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::attacker;
-use crate::attacker::{authority, credentials, foreign, loopback, node_of};
-use crate::stage::{Stage, until, workspace};
 use codeco_actors::fabric::{InspectRequest, inspect};
 use codeco_console::local::{RuntimeKind, free_address};
 use codeco_protocol::gossip::{GossipMessage, Rumor, SealedDelta};
-use codeco_protocol::identity::{ALPN_MEMBER, Ca, JoinToken};
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId, Role, ServiceName};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Epoch, MandateId, Term};
-use codeco_protocol::transport::StreamKind;
 use codeco_protocol::units::Micros;
 use codeco_tests::{Story, story};
+use codeco_transport::StreamKind;
+use codeco_transport::identity::{ALPN_MEMBER, Ca, JoinToken};
+
+use crate::attacker;
+use crate::attacker::{authority, credentials, foreign, loopback, node_of};
+use crate::stage::{Stage, until, workspace};
 
 pub(crate) const STORIES: &[Story] =
     &[story!(fleet_under_attack_refuses_each_attacker_with_the_reason_once_and_nothing_else_is_disturbed, 5)

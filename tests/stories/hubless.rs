@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use codeco_protocol::identity::{JoinToken, MemberKey, TrustClock};
-use codeco_protocol::transport::{JoinConfig, JoinError, join_fleet};
 use codeco_tests::accounts::{audit, balance, continued};
-use codeco_tests::{Fleet, Lease, Shape, Trouble, app, workloads};
-use codeco_tests::{Story, story};
+use codeco_tests::{Fleet, Lease, Shape, Story, Trouble, app, story, workloads};
+use codeco_transport::identity::{JoinToken, MemberKey, TrustClock};
+use codeco_transport::{JoinConfig, JoinError, join_fleet};
 
 pub(crate) const STORIES: &[Story] =
     &[story!(fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all, 5).first()];

@@ -5,14 +5,14 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::stage::{Stage, until, workspace};
 use codeco_console::local::{RuntimeKind, free_address};
-use codeco_protocol::identity::Credentials;
 use codeco_protocol::units::WallTime;
 use codeco_tests::accounts::{audit, balance, histories};
-use codeco_tests::{LedgerBook, Trouble, Watch, app, never, workloads};
-use codeco_tests::{Story, story};
+use codeco_tests::{LedgerBook, Story, Trouble, Watch, app, never, story, workloads};
+use codeco_transport::identity::Credentials;
 use serde_json::Value;
+
+use crate::stage::{Stage, until, workspace};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(

@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 
 use codeco_hub::process::{ADMIN_FILE, AdminAccess};
 use codeco_protocol::api::{DoctorView, LinkStatus, LinkView, List, NodeView, Verdict};
-use codeco_tests::until;
-use codeco_tests::{NETWORKS, Story, program, story};
+use codeco_tests::{NETWORKS, Story, program, story, until};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
@@ -139,7 +138,7 @@ impl Fleet {
                           "members": [server]}],
         });
         let path = self.path(&format!("context-{space}.yaml"));
-        codeco_protocol::identity::write_private(&path, context.to_string().as_bytes()).unwrap();
+        codeco_transport::identity::write_private(&path, context.to_string().as_bytes()).unwrap();
         let mut command = self.sites.command(space, program());
         command.args(arguments).env("CODECO_CONFIG", &path).env_remove("CODECO_CONTEXT").output().unwrap()
     }

@@ -180,7 +180,7 @@ impl Stage {
                           "members": [api]}],
         });
         let path = self.folder.path().join("at.yaml");
-        codeco_protocol::identity::write_private(&path, context.to_string().as_bytes()).unwrap();
+        codeco_transport::identity::write_private(&path, context.to_string().as_bytes()).unwrap();
         codeco(&path, arguments, "")
     }
 

@@ -91,9 +91,7 @@ impl AppPage {
 ///
 /// # Errors
 /// Why it could not be asked, for people.
-pub async fn ask_apps(
-    link: &codeco_protocol::transport::PeerConnection,
-) -> Result<Vec<(AppUid, App)>, String> {
+pub async fn ask_apps(link: &codeco_transport::PeerConnection) -> Result<Vec<(AppUid, App)>, String> {
     let mut found = Vec::new();
     let mut after = None;
     for _ in 0..PAGES_MAX {

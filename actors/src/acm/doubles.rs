@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use codeco_membership::{Liveness, View};
 use codeco_placement::home::{App, Home};
 use codeco_protocol::api::{Condition, ConditionStatus, EventType};
-use codeco_protocol::gossip::{Liveness, View};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::units::{BootTime, Micros, WallTime};

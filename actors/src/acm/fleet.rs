@@ -1,17 +1,17 @@
 //! What the API asks of the process behind it. The API server knows nothing of actors; the hub implements this.
 
-use crate::acm::api::{BrakeView, FaultWish, RebalanceView};
 use async_trait::async_trait;
 use codeco_placement::ledger::Upkeep;
-use codeco_protocol::api::ShadowView;
 use codeco_protocol::api::{
     ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView, ErrorBody,
     EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView, ReplicaView,
-    RevisionView, RevokedView,
+    RevisionView, RevokedView, ShadowView,
 };
-use codeco_protocol::identity::Invitation;
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, Role, ServiceName};
+use codeco_transport::identity::Invitation;
 use serde::{Deserialize, Serialize};
+
+use crate::acm::api::{BrakeView, FaultWish, RebalanceView};
 
 /// An error with the HTTP status it is answered with.
 #[derive(Debug, Clone)]

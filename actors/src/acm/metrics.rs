@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use codeco_membership::View;
 use codeco_placement::home::{App, Home};
-use codeco_protocol::gossip::View;
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::BootTime;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_protocol::api::EventType;
-use codeco_protocol::identity::CredentialsSlot;
+use codeco_transport::identity::CredentialsSlot;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;

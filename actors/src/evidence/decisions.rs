@@ -166,18 +166,6 @@ pub fn profile_of(profile: Profile) -> api::Profile {
     }
 }
 
-/// The profile as machines pass it on.
-#[must_use]
-pub fn profile_on_wire(profile: api::Profile) -> Profile {
-    match profile {
-        api::Profile::Greenness => Profile::Greenness,
-        api::Profile::Resilience => Profile::Resilience,
-        api::Profile::Latency => Profile::Latency,
-        api::Profile::Cost => Profile::Cost,
-        api::Profile::Balanced => Profile::Balanced,
-    }
-}
-
 /// The decisions of one member. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct DecisionLog {

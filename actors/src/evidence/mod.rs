@@ -4,6 +4,6 @@ mod decisions;
 mod events;
 mod ring;
 
-pub use decisions::{DecisionLog, POLICY, decision_view, profile_of, profile_on_wire};
+pub use decisions::{DecisionLog, POLICY, decision_view, profile_of};
 pub use events::{EventLog, Note};
 pub use ring::RingFile;

@@ -6,22 +6,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use codeco_membership::spread::maps::{self, concerns_all, is_behind};
+use codeco_membership::spread::pacing::Pacing;
+use codeco_membership::spread::passing::Asking;
+use codeco_membership::spread::talk::{Known, Outgoing};
+use codeco_membership::{Liveness, OwnState, Signer, StateError, View, Views};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{
-    Delta, Fact, Hint, Liveness, Mark, OwnState, SealedDelta, Signer, StateError, View, Views,
-};
+use codeco_protocol::gossip::{Delta, Fact, Hint, Mark, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
-use codeco_protocol::transport::{PeerConnection, Transport};
 use codeco_protocol::units::BootTime;
 use codeco_session::Sessions;
+use codeco_transport::{PeerConnection, Transport};
 use tokio::sync::{mpsc, watch};
 
 use super::inspect::Inspector;
-use super::maps::{self, concerns_all, is_behind};
-use super::pacing::Pacing;
-use super::passing::Asking;
 use super::spoken::Spoken;
-use super::talk::{Known, Outgoing};
 use crate::clock::boot_now;
 use crate::swm::post::Post;
 
@@ -243,8 +242,10 @@ impl Commons {
             && self.with_views(|views| views.brings_news(owner.id, &sealed.delta));
         if news {
             let key = self.key_of(&sealed)?;
-            sealed
-                .verify(self.transport.trust().domain().as_str(), &key)
+            let is_signed = |text: &[u8], signature: &[u8]| {
+                codeco_transport::identity::is_signed_by(&key, text, signature)
+            };
+            codeco_membership::verify(&sealed, self.transport.trust().domain().as_str(), &is_signed)
                 .map_err(|e| LearnError::Forged(e.to_string()))?;
         } else if !own_words {
             return Ok(());

@@ -11,7 +11,7 @@ use std::sync::PoisonError;
 
 use codeco_protocol::gossip::{Hint, NOWHERE};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
-use codeco_protocol::transport::is_relayed;
+use codeco_transport::is_relayed;
 
 use super::commons::Commons;
 
@@ -102,7 +102,7 @@ impl Commons {
     pub(super) fn foreign_to_dial(&self) -> Vec<(ClusterName, MemberId, SocketAddr)> {
         let links = self.links();
         let led: Vec<ClusterName> = self.with_views(|views| {
-            let leads = |view: &&codeco_protocol::gossip::View| {
+            let leads = |view: &&codeco_membership::View| {
                 let id = view.identity.id;
                 links.contains_key(&id) && view.member().is_some_and(|fact| fact.lead == Some(id))
             };

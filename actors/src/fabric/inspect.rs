@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use bincode::{Decode, Encode};
 use codeco_protocol::api::{ExecStep, LogMark};
 use codeco_protocol::ids::{AppName, Identity, MemberId, Namespace, ReplicaId};
-use codeco_protocol::transport::{PeerConnection, StreamKind};
-use codeco_protocol::wire::{self, WireMessage};
+use codeco_protocol::wire::WireMessage;
+use codeco_transport::{PeerConnection, StreamKind};
 
 use crate::process::Fault;
 
@@ -149,9 +149,12 @@ pub async fn inspect(peer: &PeerConnection, request: &InspectRequest) -> Result<
     let exchange = async {
         let (mut send, mut recv) =
             peer.open_bi(StreamKind::Introspection).await.map_err(|e| unreachable(e.to_string()))?;
-        wire::write_frame(&mut send, request, DEADLINE).await.map_err(|e| unreachable(e.to_string()))?;
-        let InspectReply(answer) =
-            wire::read_frame(&mut recv, DEADLINE).await.map_err(|e| unreachable(e.to_string()))?;
+        codeco_transport::write_frame(&mut send, request, DEADLINE)
+            .await
+            .map_err(|e| unreachable(e.to_string()))?;
+        let InspectReply(answer) = codeco_transport::read_frame(&mut recv, DEADLINE)
+            .await
+            .map_err(|e| unreachable(e.to_string()))?;
         answer.map_err(InspectError::Refused)
     };
     match tokio::time::timeout(DEADLINE, exchange).await {

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_protocol::gossip::{GossipMessage, LIST_MAX, Mark, Probe, Rumor, SealedDelta, StateError};
+use codeco_membership::StateError;
+use codeco_membership::spread::talk::{Outgoing, Talk};
+use codeco_protocol::gossip::{GossipMessage, LIST_MAX, Mark, Probe, Rumor, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
-use codeco_protocol::transport::{
-    ConnectionEnd, PeerConnection, RecvStream, RefusalReason, SendStream, StreamKind,
-};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire;
 use codeco_session::Binding;
+use codeco_transport::{ConnectionEnd, PeerConnection, RecvStream, RefusalReason, SendStream, StreamKind};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -19,7 +19,6 @@ use super::budget::Budget;
 use super::commons::{Commons, LearnError};
 use super::inspect::{InspectReply, InspectRequest};
 use super::links::LinksMessage;
-use super::talk::{Outgoing, Talk};
 use crate::clock::boot_now;
 use crate::supervision::ChildRef;
 
@@ -134,7 +133,7 @@ async fn spread(
 
 /// A stream that cannot be written to has ended; its connection tells why.
 async fn write(commons: &Commons, send: &mut SendStream, message: &GossipMessage) -> Result<(), ()> {
-    wire::write_frame(send, message, FRAME_DEADLINE).await.map_err(drop)?;
+    codeco_transport::write_frame(send, message, FRAME_DEADLINE).await.map_err(drop)?;
     commons.spoken.message(message);
     Ok(())
 }
@@ -228,7 +227,7 @@ async fn hear(
             }
             tokio::time::sleep(Duration::from_micros(wait.0)).await;
         }
-        let message = match wire::read_frame::<GossipMessage>(&mut recv, SILENCE_MAX).await {
+        let message = match codeco_transport::read_frame::<GossipMessage>(&mut recv, SILENCE_MAX).await {
             Ok(message) => message,
             Err(error) => {
                 // Without its gossip a connection is of no use: the peer may dial again, and start afresh.
@@ -382,7 +381,7 @@ async fn join_session(
 /// Answers one question.
 async fn answer(commons: &Commons, connection: &PeerConnection, mut send: SendStream, mut recv: RecvStream) {
     let from = connection.identity();
-    let request = match wire::read_frame::<InspectRequest>(&mut recv, FRAME_DEADLINE).await {
+    let request = match codeco_transport::read_frame::<InspectRequest>(&mut recv, FRAME_DEADLINE).await {
         Ok(request) => request,
         Err(error) => {
             match RefusalReason::of_message(&error) {
@@ -400,7 +399,8 @@ async fn answer(commons: &Commons, connection: &PeerConnection, mut send: SendSt
         Some(inspector) => inspector.answer(from, request).await,
         None => Err("this member is still starting".to_owned()),
     };
-    if let Err(error) = wire::write_frame(&mut send, &InspectReply(answer), FRAME_DEADLINE).await {
+    if let Err(error) = codeco_transport::write_frame(&mut send, &InspectReply(answer), FRAME_DEADLINE).await
+    {
         tracing::debug!(peer = %from, %error, "answer not sent");
         return;
     }

@@ -7,15 +7,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_protocol::gossip::{
-    Hint, Liveness, MembershipInput, MembershipOutput, Parting, Probe, Ring, RingConfig, Rumor,
-};
-use codeco_protocol::identity::Expected;
+use codeco_membership::{Liveness, MembershipInput, MembershipOutput, Parting, Ring, RingConfig};
+use codeco_protocol::gossip::{Hint, Probe, Rumor};
 use codeco_protocol::ids::{Identity, MemberId, Role};
-use codeco_protocol::transport::{
-    CloseReason, ConnectError, ConnectionEnd, PeerConnection, RefusalReason, is_relayed,
-};
 use codeco_protocol::units::{BootTime, Micros};
+use codeco_transport::identity::Expected;
+use codeco_transport::{CloseReason, ConnectError, ConnectionEnd, PeerConnection, RefusalReason, is_relayed};
 use dialling::Target;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::mpsc;
@@ -24,10 +21,10 @@ use tokio_util::task::AbortOnDropHandle;
 use super::commons::{Commons, Linked};
 use super::link::{self, SessionRole};
 use super::routes::{Routes, Way};
-use super::talk::OUTBOX_MAX;
 use crate::clock::{Alarm, boot_now};
 use crate::mailbox::Tracked;
 use crate::supervision::{ChildRef, ChildSlot, ChildSpec, Policy, StartError};
+use codeco_membership::spread::talk::OUTBOX_MAX;
 
 /// Messages waiting for the actor at most.
 const MAILBOX_MAX: u64 = 8_192;

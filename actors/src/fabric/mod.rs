@@ -14,13 +14,9 @@ mod foreign;
 mod inspect;
 mod link;
 mod links;
-pub mod maps;
-pub mod pacing;
-pub mod passing;
 mod relays;
 mod routes;
 mod spoken;
-pub mod talk;
 
 pub use commons::{Commons, Linked};
 pub use inspect::{InspectError, InspectReply, InspectRequest, Inspector, inspect};

@@ -7,13 +7,14 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use codeco_protocol::gossip::{Hint, NOWHERE, View};
+use codeco_membership::View;
+use codeco_protocol::gossip::{Hint, NOWHERE};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
-use codeco_protocol::transport::{ConnectError, PeerConnection, RelayError, is_relayed};
+use codeco_transport::identity::Expected;
+use codeco_transport::{ConnectError, PeerConnection, RelayError, is_relayed};
 
 use super::commons::Commons;
 use super::routes::Way;
-use codeco_protocol::identity::Expected;
 
 /// One try to reach a member.
 #[derive(Debug, Clone)]

@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::MemberId;
-use codeco_protocol::transport::PeerConnection;
 use codeco_protocol::units::{BootTime, Micros};
+use codeco_transport::PeerConnection;
 
 /// Direct tries in a row that must fail before a relay is asked.
 const DIRECT_TRIES: u32 = 2;
@@ -28,7 +28,7 @@ const UPGRADE_LAST: Micros = Micros::from_secs(3_600);
 const REFUSED_FIRST: Micros = Micros::from_millis(500);
 const REFUSED_LAST: Micros = Micros::from_secs(30);
 /// Members remembered at most; whoever is forgotten is tried directly first.
-const MEMBERS_MAX: usize = codeco_protocol::gossip::MEMBERS_MAX;
+const MEMBERS_MAX: usize = codeco_membership::MEMBERS_MAX;
 
 /// A way to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,8 +1,9 @@
 //! Facts as people read and select them.
 
+use codeco_membership::View;
 use codeco_protocol::api::{FactSource, FactView, NodeView, Selector};
 use codeco_protocol::demands::{ARCH_LABEL, Level, architecture};
-use codeco_protocol::gossip::{EnergyFact, HOST_ITEMS_MAX, View};
+use codeco_protocol::gossip::{EnergyFact, HOST_ITEMS_MAX};
 use codeco_protocol::messages::{NodeFacts, watts};
 use codeco_protocol::units::{BootTime, MilliWatts};
 
@@ -105,8 +106,9 @@ pub fn selected(node: &NodeView, selector: &Selector) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use codeco_membership::{OwnState, Views};
     use codeco_protocol::demands::NodeTraits;
-    use codeco_protocol::gossip::{Fact, HostFact, OwnState, Views};
+    use codeco_protocol::gossip::{Fact, HostFact};
     use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 
     use super::*;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use codeco_membership::network::{LinkState, Netma, Seen};
 use codeco_protocol::api::LinkView;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::Micros;
 use futures::FutureExt as _;
 
-use super::{LinkState, Netma, Seen};
 use crate::clock::boot_now;
 use crate::fabric::Commons;
 use crate::process::{Pace, PeriodicMessage, following_child};

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use codeco_membership::network::{Link, LinkState, Netma};
 use codeco_protocol::api::{LinkSource, LinkStatus, LinkView};
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::{Link, LinkState, Netma};
 use crate::fabric::Commons;
 
 /// Pairs estimated in one answer at most.

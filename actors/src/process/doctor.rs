@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::{CheckUp, CheckView, LinkStatus, Verdict};
-use codeco_protocol::transport::{ReachError, reach};
 use codeco_protocol::units::{Bytes, WallTime};
+use codeco_transport::{ReachError, reach};
 use futures::future::join_all;
 
 use super::Member;

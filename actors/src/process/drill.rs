@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::{Identity, MemberId};
-use codeco_protocol::transport::{Impairment, Peers};
+use codeco_transport::{Impairment, Peers};
 use rustix::process::{Signal, getpid, kill_process};
 
 use crate::fabric::Commons;

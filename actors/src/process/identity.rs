@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::{CertificateFact, Fact};
-use codeco_protocol::identity::{Serial, SignedTrust, TrustStoreError};
-use codeco_protocol::transport::{PeerConnection, RefusalReason};
+use codeco_protocol::serial::Serial;
 use codeco_protocol::units::WallTime;
 use codeco_protocol::wire;
+use codeco_transport::identity::{SignedTrust, TrustStoreError};
+use codeco_transport::{PeerConnection, RefusalReason};
 
 use super::member::Member;
 use crate::evidence::Note;

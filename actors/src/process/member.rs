@@ -7,14 +7,12 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use codeco_protocol::api::{ActorState as ActorStateView, ActorView, EventType};
 use codeco_protocol::gossip::{Fact, MemberFact};
-use codeco_protocol::identity::{Credentials, JoinHandler, RenewHandler, Trust, TrustClock};
 use codeco_protocol::ids::{AppName, AppUid, Identity, ReplicaId};
 use codeco_protocol::token::Term;
-use codeco_protocol::transport::{
-    BindError, CloseReason, Limits, Refusal, RefusalReason, Transport, TransportConfig,
-};
 use codeco_protocol::units::WallTime;
 use codeco_session::{Sessions, StartError};
+use codeco_transport::identity::{Credentials, JoinHandler, RenewHandler, Trust, TrustClock};
+use codeco_transport::{BindError, CloseReason, Limits, Refusal, RefusalReason, Transport, TransportConfig};
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 

@@ -1,6 +1,6 @@
 //! How members observe each other, as people choose it.
 
-use codeco_protocol::gossip::RingConfig;
+use codeco_membership::RingConfig;
 use serde::{Deserialize, Serialize};
 
 /// The two ways.

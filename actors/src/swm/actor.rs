@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use codeco_placement::cores::{Core, Sorted};
 use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::units::BootTime;
 use futures::future::BoxFuture;
@@ -20,7 +21,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
 use super::{post::Post, trace};
 use crate::clock::{Alarm, boot_now};
-use crate::journal::{Journal, JournalError};
+use crate::journal::Journal;
 use crate::mailbox::{CallError, Tracked};
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 

@@ -13,6 +13,7 @@ use codeco_placement::cores::Core;
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
+use codeco_placement::senders::may_send;
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::messages::{Addressee, BATCH_MAX, ControlBatch, ControlMessage};
 use codeco_protocol::wire;
@@ -253,26 +254,6 @@ impl Post {
             });
         }
         answers
-    }
-}
-
-/// Whether `from` may send a message to the member `own`, whose lead is `lead`. Role and cluster come from the
-/// certificate: orders only from the lead, reports only from nodes of this cluster, answers to a home only from nodes. Any
-/// member may be a home: a lead obeys each about the mandates of its own epochs, and no others.
-#[must_use]
-pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message: &ControlMessage) -> bool {
-    let same_cluster = from.cluster().is_some() && from.cluster() == own.cluster();
-    match message.addressee() {
-        Addressee::Ledger => same_cluster && lead == Some(from.id),
-        Addressee::Lead => match message {
-            ControlMessage::Offer { epoch, .. } | ControlMessage::Recall { epoch, .. } => {
-                epoch.owner == from.id
-            }
-            ControlMessage::TakeOver { .. } => from.is_hub(),
-            ControlMessage::BidRequest { .. } | ControlMessage::Watched { .. } => true,
-            _ => same_cluster,
-        },
-        Addressee::Home => message.is_about_a_copy() || from.cluster().is_some(),
     }
 }
 

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use codeco_actors::acm::answers::app_spec;
 use codeco_actors::evidence::decision_view;
 use codeco_placement::decision::{Decision, Level as DecidedBy};
 use codeco_placement::home::{ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, Plan};
 use codeco_placement::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
 use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, RuntimeFact};
+use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{DecisionView, load_manifests};
 use codeco_protocol::demands::NodeTraits;
-use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
+use codeco_protocol::ids::{AppUid, ClusterName, Incarnation, MemberId, NodeName};
 use codeco_protocol::messages::{Addressee, ControlMessage};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Term;
@@ -246,7 +246,7 @@ impl Stage {
     /// Applies a manifest and returns at once.
     pub(crate) fn submit(&mut self, manifest: &str) {
         for app in load_manifests("test.yaml", manifest).unwrap_or_else(|errors| panic!("{errors:#?}")) {
-            let spec = app_spec(app.resolve(1).unwrap(), &app);
+            let spec = app_spec(app.resolve(1).unwrap(), &app, AppUid::random());
             let mut out = Vec::new();
             self.home.apply(self.now, WallTime(0), spec, &mut out).unwrap();
             self.post_of_home(out);
@@ -263,7 +263,7 @@ impl Stage {
     /// What applying a manifest would do.
     pub(crate) fn plan(&mut self, manifest: &str) -> Plan {
         let app = load_manifests("test.yaml", manifest).unwrap_or_else(|e| panic!("{e:#?}")).remove(0);
-        let spec = app_spec(app.resolve(1).unwrap(), &app);
+        let spec = app_spec(app.resolve(1).unwrap(), &app, AppUid::random());
         let mut out = Vec::new();
         let request = self.home.begin_plan(self.now, spec, &mut out).unwrap();
         self.post_of_home(out);

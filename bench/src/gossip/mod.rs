@@ -13,7 +13,7 @@ mod simulated;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 
-use codeco_protocol::gossip::RingConfig;
+use codeco_membership::RingConfig;
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};

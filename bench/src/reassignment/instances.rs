@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use codeco_simulations::reassignment::{read_assignment, read_model};
 use codeco_solver::Problem;
+use codeco_workloads::reassignment::{read_assignment, read_model};
 
 use super::Error;
 

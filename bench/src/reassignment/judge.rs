@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use codeco_simulations::reassignment::write_assignment;
+use codeco_workloads::reassignment::write_assignment;
 
 use super::Error;
 use super::instances::Instance;

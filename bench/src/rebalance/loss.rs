@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use codeco_simulations::rebalance::Fleet;
 use codeco_solver::{Problem, check, repair};
+use codeco_workloads::rebalance::Fleet;
 use fastrand::Rng;
 
 use super::{Error, Options, now, searched};

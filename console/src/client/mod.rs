@@ -16,8 +16,8 @@ use codeco_hub::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
 use codeco_protocol::api::{
     CaView, DoctorView, ErrorBody, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
 };
-use codeco_protocol::identity::Expected;
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
+use codeco_transport::identity::Expected;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::Agent;

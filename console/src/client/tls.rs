@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use codeco_protocol::identity::{Expected, KeyHash, TrustClock, pinned_client_config};
+use codeco_transport::identity::{Expected, KeyHash, TrustClock, pinned_client_config};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};

@@ -36,9 +36,9 @@ use clap::{Args, Subcommand};
 use codeco_hub::api::UpkeepWish;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::NAMESPACE_DEFAULT;
-use codeco_protocol::identity::TrustClock;
 use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::units::WallTime;
+use codeco_transport::identity::TrustClock;
 
 use crate::client::Client;
 use crate::failure::Failure;

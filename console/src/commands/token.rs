@@ -3,9 +3,9 @@
 use clap::{ArgGroup, Args, Subcommand};
 use codeco_hub::api::{ApiRole, ApiTokenRequest, TokenRequest};
 use codeco_protocol::api::rfc3339;
-use codeco_protocol::identity::MEMBERS_PER_TOKEN_MAX;
 use codeco_protocol::ids::{ClusterName, Role};
 use codeco_protocol::units::WallTime;
+use codeco_transport::identity::MEMBERS_PER_TOKEN_MAX;
 
 use crate::failure::Failure;
 use crate::render::numbers::seconds;

@@ -16,8 +16,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use codeco_hub::api::TokenRequest;
 use codeco_protocol::api::codes;
-use codeco_protocol::identity::{JoinToken, MEMBERS_PER_TOKEN_MAX};
 use codeco_protocol::ids::{ClusterName, Role};
+use codeco_transport::identity::{JoinToken, MEMBERS_PER_TOKEN_MAX};
 
 use crate::contexts::Contexts;
 use crate::failure::Failure;

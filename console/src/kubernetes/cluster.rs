@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use codeco_protocol::identity::write_private;
 use codeco_protocol::ids::MemberId;
+use codeco_transport::identity::write_private;
 use serde::Serialize;
 
 use super::{KubernetesError, Tools};

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_hub::api::{ApiRole, ApiServer, ApiTokens, Limits, RefusalReason, Refusals, Refused, tls_config};
-use codeco_protocol::identity::{
+use codeco_protocol::ids::{Identity, MemberId, Role};
+use codeco_transport::identity::{
     CERTIFICATE_LIFE, Ca, Credentials, CredentialsSlot, MemberKey, TrustClock, TrustDomain, Validity,
     certificate_pem,
 };
-use codeco_protocol::ids::{Identity, MemberId, Role};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use tokio::runtime::Runtime;
@@ -145,7 +145,7 @@ impl Fixture {
     pub(super) fn tls(&self) -> StreamOwned<ClientConnection, TcpStream> {
         let name = ServerName::try_from("hub").unwrap();
         let connection = ClientConnection::new(
-            client_config(&self.ca_pem, codeco_protocol::identity::Expected::Hub).unwrap(),
+            client_config(&self.ca_pem, codeco_transport::identity::Expected::Hub).unwrap(),
             name,
         )
         .unwrap();

@@ -8,14 +8,13 @@ use codeco_hub::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, Re
 use codeco_placement::ledger::Upkeep;
 use codeco_protocol::api::{
     ActorView, AppView, Bid, BidAnswer, CaView, Candidate, CertState, CertView, ClusterView, CodecoApp,
-    DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, FilterCount, InputAge, LinkView, List,
-    ModelView, NodeView, PlanView, PlannedAction, PlannedReplica, ReplicaView, RevokedView, ScorePart,
-    Verdict,
+    DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, FilterCount, InputAge,
+    LinkView, List, LogMark, ModelView, NodeView, PlanView, PlannedAction, PlannedReplica, ReplicaView,
+    RevisionView, RevokedView, ScorePart, ShadowView, Verdict,
 };
-use codeco_protocol::api::{ExecStep, ExecView, LogMark, RevisionView, ShadowView};
-use codeco_protocol::identity::Invitation;
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::units::WallTime;
+use codeco_transport::identity::Invitation;
 use serde_json::json;
 use tokio::sync::Notify;
 
@@ -147,7 +146,7 @@ pub(super) fn doctor() -> DoctorView {
 }
 
 fn now() -> WallTime {
-    codeco_protocol::identity::TrustClock::system().now()
+    codeco_transport::identity::TrustClock::system().now()
 }
 
 /// A supervision tree, out of order, with one that is busy and one that has been given up on.

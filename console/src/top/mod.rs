@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use codeco_hub::fleet::Filter;
-use codeco_protocol::identity::TrustClock;
+use codeco_transport::identity::TrustClock;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyEventKind};
 

@@ -4,7 +4,7 @@
 pub(crate) mod private_files {
     use codeco_actors::hostile::api_tokens;
     use codeco_console::hostile::{contexts, contexts_sample};
-    use codeco_protocol::hostile::token_book;
+    use codeco_transport::hostile::token_book;
 
     pub(crate) fn run(data: &[u8]) {
         for read in [contexts, token_book, api_tokens] {
@@ -36,10 +36,10 @@ pub(crate) mod journal {
     use std::fmt::Debug;
 
     use codeco_actors::hostile::journal;
-    use codeco_actors::journal::crc32;
     use codeco_placement::election::elector::ElectionRecord;
     use codeco_placement::home::HomeRecord;
     use codeco_placement::ledger::LedgerRecord;
+    use codeco_protocol::journal::crc32;
     use codeco_protocol::wire::{self, WireMessage};
 
     use crate::input::{Input, Seed};

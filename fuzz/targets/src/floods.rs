@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use codeco_membership::{Liveness, MEMBERS_MAX, MembershipInput, Ring, RingConfig, Views};
 use codeco_placement::home::{AppRecords, Home, HomeConfig, HomeInput, HomeRecord};
 use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{
     Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, LedgerRecord, SLOTS_MAX,
 };
-use codeco_protocol::gossip::{
-    Delta, Fact, Life, Liveness, MEMBERS_MAX, MembershipInput, Ring, RingConfig, Rumor, Views,
-};
+use codeco_protocol::gossip::{Delta, Fact, Life, Rumor};
 use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::units::BootTime;

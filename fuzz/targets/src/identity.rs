@@ -5,8 +5,9 @@ pub(crate) mod identity_texts {
     use std::fmt::{Debug, Display};
     use std::str::FromStr;
 
-    use codeco_protocol::identity::{JoinToken, Serial, SpiffeId, TokenId, TrustDomain};
     use codeco_protocol::ids::{AppUid, ClusterName, Incarnation, MemberId};
+    use codeco_protocol::serial::Serial;
+    use codeco_transport::identity::{JoinToken, SpiffeId, TokenId, TrustDomain};
 
     use crate::samples;
 
@@ -49,9 +50,10 @@ pub(crate) mod identity_texts {
 
 /// Certificates, chains of them, and signing requests.
 pub(crate) mod certificates {
-    use codeco_protocol::identity::{
-        Ca, ChainSummary, ClusterIssuer, Credentials, KeyHash, MemberKey, Serial, SpiffeId,
+    use codeco_transport::identity::{
+        Ca, ChainSummary, ClusterIssuer, Credentials, KeyHash, MemberKey, SpiffeId,
     };
+
     use codeco_protocol::units::WallTime;
     use rustls::pki_types::CertificateDer;
 
@@ -66,7 +68,7 @@ pub(crate) mod certificates {
         }
         for certificate in &chain {
             let _ = (SpiffeId::of_certificate(certificate), KeyHash::of_certificate(certificate));
-            let _ = (Serial::of_certificate(certificate), Ca::check_request(certificate));
+            let _ = (codeco_transport::identity::serial_of(certificate), Ca::check_request(certificate));
         }
         if let Ok(summary) = ChainSummary::of(&chain) {
             let _ = summary.is_valid_at(WallTime(0));

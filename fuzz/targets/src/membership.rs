@@ -2,9 +2,8 @@
 
 /// A member of a small cluster, told anything by its neighbours.
 pub(crate) mod ring {
-    use codeco_protocol::gossip::{
-        GossipMessage, Life, MEMBERS_MAX, MembershipInput, MembershipOutput, Parting, Probe, Ring, RingConfig,
-    };
+    use codeco_membership::{MEMBERS_MAX, MembershipInput, MembershipOutput, Parting, Ring, RingConfig};
+    use codeco_protocol::gossip::{GossipMessage, Life, Probe};
     use codeco_protocol::ids::MemberId;
     use codeco_protocol::units::BootTime;
 

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use codeco_actors::acm::apps::{AppPage, AppPages};
 use codeco_actors::fabric::InspectRequest;
+use codeco_membership::{OwnState, Signer};
 use codeco_placement::home::HomeRecord;
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::demands::{Demands, Level, NodeTraits, PlaceRules, SpreadLimits};
 use codeco_protocol::gossip::{
     Delta, Fact, GateFact, GateState, GossipMessage, HORIZON, Hint, Life, LoadFact, LoadSeries, Mark,
-    ModelFact, NOWHERE, OwnState, ReplicaFact, ReplicaState, Rumor, Signer, WINDOW, Weights,
+    ModelFact, NOWHERE, ReplicaFact, ReplicaState, Rumor, WINDOW, Weights,
 };
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, Identity, Incarnation, MemberId, Namespace, NodeName, ReplicaId, Role,

@@ -2,7 +2,7 @@
 
 /// Datagrams of relayed peers, as a relay and as an end gets them: sender and packet, one after the other.
 pub(crate) mod relay_packets {
-    use codeco_protocol::hostile::{relayed, relayed_sample};
+    use codeco_transport::hostile::{relayed, relayed_sample};
 
     use crate::input::{Input, Seed};
 

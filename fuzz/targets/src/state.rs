@@ -5,7 +5,8 @@
 pub(crate) mod state_merge {
     use std::collections::BTreeMap;
 
-    use codeco_protocol::gossip::{Fact, GossipMessage, OwnState, View, Views};
+    use codeco_membership::{OwnState, View, Views};
+    use codeco_protocol::gossip::{Fact, GossipMessage};
     use codeco_protocol::ids::{Identity, MemberId};
     use codeco_protocol::units::{BootTime, WallTime};
 

@@ -9,10 +9,10 @@ use crate::samples;
 /// First messages of connections.
 pub(crate) mod wire_hello {
     use super::{read, seeds_of};
-    use codeco_protocol::identity::JoinToken;
+    use codeco_transport::identity::JoinToken;
 
     pub(crate) fn run(data: &[u8]) {
-        let _ = codeco_protocol::hostile::hello(data);
+        let _ = codeco_transport::hostile::hello(data);
         let _ = codeco_protocol::wire::kind_of(data);
         let _ = read::<JoinToken>(data);
     }
@@ -32,7 +32,7 @@ pub(crate) mod wire_hello {
 /// Becoming a member.
 pub(crate) mod wire_join {
     use super::{read, samples, seeds_of};
-    use codeco_protocol::identity::{Ca, JoinReply, JoinRequest};
+    use codeco_transport::identity::{Ca, JoinReply, JoinRequest};
 
     pub(crate) fn run(data: &[u8]) {
         if let Some(request) = read::<JoinRequest>(data) {
@@ -40,7 +40,7 @@ pub(crate) mod wire_join {
         }
         if let Some(JoinReply::Granted(grant) | JoinReply::Founder(grant)) = read::<JoinReply>(data) {
             let _ =
-                codeco_protocol::identity::Credentials::new(samples::key(), &grant.certificate, &grant.ca);
+                codeco_transport::identity::Credentials::new(samples::key(), &grant.certificate, &grant.ca);
         }
     }
 
@@ -54,7 +54,7 @@ pub(crate) mod wire_join {
 /// Fresh certificates.
 pub(crate) mod wire_renew {
     use super::{read, samples, seeds_of};
-    use codeco_protocol::identity::{Ca, LocalIssuer, MemberKey, RenewReply, RenewRequest};
+    use codeco_transport::identity::{Ca, LocalIssuer, MemberKey, RenewReply, RenewRequest};
 
     pub(crate) fn run(data: &[u8]) {
         if let Some(request) = read::<RenewRequest>(data) {
@@ -80,7 +80,7 @@ pub(crate) mod wire_renew {
 /// Whom to trust.
 pub(crate) mod wire_trust {
     use super::{read, samples, seeds_of};
-    use codeco_protocol::identity::{SignedTrust, TrustList};
+    use codeco_transport::identity::{SignedTrust, TrustList};
 
     pub(crate) fn run(data: &[u8]) {
         let _ = read::<TrustList>(data);
@@ -108,7 +108,10 @@ pub(crate) mod wire_gossip {
     pub(crate) fn run(data: &[u8]) {
         match read::<GossipMessage>(data) {
             Some(GossipMessage::Sealed(sealed)) => {
-                let fits = sealed.verify(samples::DOMAIN, samples::key().public_key()).is_ok();
+                let is_signed = |text: &[u8], signature: &[u8]| {
+                    codeco_transport::identity::is_signed_by(samples::key().public_key(), text, signature)
+                };
+                let fits = codeco_membership::verify(&sealed, samples::DOMAIN, &is_signed).is_ok();
                 assert!(!fits || sealed.delta.facts.len() == sealed.seals.len(), "one seal for each fact");
             }
             Some(GossipMessage::Point(point)) => {

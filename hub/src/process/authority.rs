@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use codeco_actors::acm::answers::{CertAuthority, Certified, Handover, Standing};
-use codeco_protocol::identity::{
+use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{
     Asker, Ca, ChainSummary, JoinGrant, JoinHandler, JoinRefusal, JoinRequest, KeyHash, REVOCATIONS_MAX,
     Registrar, RenewGrant, RenewHandler, RenewRequest, Revocation, Revoked, SignedTrust, SpiffeId, TokenId,
     Trust, TrustClock, TrustList, Validity, certificate_pem, read_private, write_private,
 };
-use codeco_protocol::ids::{Identity, MemberId};
-use codeco_protocol::units::WallTime;
 
 use super::HubError;
 use super::options::HubConfig;
@@ -340,8 +340,8 @@ impl JoinHandler for Authority {
 
 #[cfg(test)]
 mod tests {
-    use codeco_protocol::identity::{JoinRefusalCode, MemberKey, TokenBook, TokenBookLimits, TrustDomain};
     use codeco_protocol::ids::{ClusterName, Role};
+    use codeco_transport::identity::{JoinRefusalCode, MemberKey, TokenBook, TokenBookLimits, TrustDomain};
 
     use super::super::options::HubOptions;
     use super::*;

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use codeco_actors::acm::api::{ApiRole, ApiTokens};
-use codeco_protocol::identity::{
+use codeco_protocol::ids::{Identity, MemberId, Role};
+use codeco_transport::identity::{
     Ca, Credentials, KeyError, MemberKey, Registrar, TokenBook, TokenBookLimits, TrustClock, Validity,
 };
-use codeco_protocol::ids::{Identity, MemberId, Role};
 use serde::{Deserialize, Serialize};
 
 use super::HubError;
@@ -131,7 +131,7 @@ pub(super) fn admin_access(
     let access = AdminAccess { server, ca: ca_pem, token };
     let text = serde_json::to_vec_pretty(&access)
         .map_err(|e| HubError::State { path: path.clone(), detail: e.to_string() })?;
-    codeco_protocol::identity::write_private(&path, &text)
+    codeco_transport::identity::write_private(&path, &text)
         .map_err(|e| HubError::State { path: path.clone(), detail: e.to_string() })?;
     Ok(path)
 }
@@ -147,5 +147,5 @@ pub(super) fn refresh_access(config: &HubConfig, ca_pem: &str) -> Result<(), Str
     }
     let access = AdminAccess { ca: ca_pem.to_owned(), ..known };
     let text = serde_json::to_vec_pretty(&access).map_err(|e| e.to_string())?;
-    codeco_protocol::identity::write_private(&path, &text).map_err(|e| e.to_string())
+    codeco_transport::identity::write_private(&path, &text).map_err(|e| e.to_string())
 }

@@ -8,8 +8,8 @@ use codeco_actors::acm::home::HomeRef;
 use codeco_actors::fabric::{InspectRequest, Inspector, LinksMessage};
 use codeco_actors::supervision::ChildRef;
 use codeco_actors::swm::actor::ask;
-use codeco_protocol::identity::{Registrar, TrustClock, Validity};
 use codeco_protocol::ids::Identity;
+use codeco_transport::identity::{Registrar, TrustClock, Validity};
 
 pub(super) struct HubInspector {
     pub(super) registrar: Registrar,

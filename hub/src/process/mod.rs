@@ -31,7 +31,7 @@ use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_actors::swm::actor::CoreMessage;
 use codeco_actors::swm::post::Cores;
 use codeco_protocol::api::EventType;
-use codeco_protocol::identity::{
+use codeco_transport::identity::{
     CaError, ClockNote, CredentialsError, CredentialsSlot, IssueError, JoinHandler, KeyError, Registrar,
     RenewHandler, TokenBookError, TrustClock,
 };

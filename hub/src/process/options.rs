@@ -8,9 +8,9 @@ use clap::Args;
 use codeco_actors::pdlc::judge::Learning;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_actors::process::{ConfigError, LogFormat, MembershipProfile, load_file, resolve_options};
-use codeco_protocol::gossip::RingConfig;
-use codeco_protocol::identity::TrustDomain;
+use codeco_membership::RingConfig;
 use codeco_protocol::ids::HubName;
+use codeco_transport::identity::TrustDomain;
 use serde::{Deserialize, Serialize};
 
 /// Options of the hub. Flags win over the environment, the environment over the file.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use codeco_actors::evidence::Note;
 use codeco_actors::fabric::Watcher;
 use codeco_actors::process::Member;
+use codeco_membership::Liveness;
 use codeco_protocol::api::EventType;
-use codeco_protocol::gossip::Liveness;
 use codeco_protocol::ids::{Identity, MemberId};
 
 pub(super) struct HubWatcher {

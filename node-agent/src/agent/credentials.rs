@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use codeco_actors::journal::JournalError;
-use codeco_protocol::identity::{
+use codeco_protocol::journal::JournalError;
+use codeco_transport::identity::{
     Credentials, CredentialsError, JoinRefusalCode, KeyError, MemberKey, TrustClock,
 };
-use codeco_protocol::transport::{Backoff, BackoffBounds, JoinConfig, JoinError, join_or_found};
+use codeco_transport::{Backoff, BackoffBounds, JoinConfig, JoinError, join_or_found};
 
 use super::options::{AgentConfig, JOIN_DEADLINE};
 
@@ -77,7 +77,7 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
 async fn join(
     config: &AgentConfig,
     clock: &TrustClock,
-    token: &codeco_protocol::identity::JoinToken,
+    token: &codeco_transport::identity::JoinToken,
     key: &MemberKey,
 ) -> Result<(Credentials, bool), EnrolError> {
     let began = Instant::now();

@@ -12,15 +12,16 @@ use codeco_actors::process::{
     ConfigError, LogFormat, MembershipProfile, addresses, load_file, parse_address, resolve_options,
     text_or_number,
 };
+use codeco_membership::RingConfig;
 use codeco_placement::lead::MOVES_PER_SECOND;
 use codeco_placement::lease::LeaseConfig;
 use codeco_protocol::api::{Quantity as _, meant_as_mega};
 use codeco_protocol::demands::{Level, NodeTraits};
-use codeco_protocol::gossip::{HOST_ITEMS_MAX, RingConfig};
-use codeco_protocol::identity::JoinToken;
+use codeco_protocol::gossip::HOST_ITEMS_MAX;
 use codeco_protocol::ids::NodeName;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, MilliWatts};
+use codeco_transport::identity::JoinToken;
 use serde::{Deserialize, Serialize};
 
 use super::energy::EnergyConfig;

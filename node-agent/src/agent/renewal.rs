@@ -11,14 +11,14 @@ use async_trait::async_trait;
 use codeco_actors::evidence::Note;
 use codeco_actors::process::{IdentityState, Member, TrustKeeper};
 use codeco_protocol::api::EventType;
-use codeco_protocol::identity::{
+use codeco_protocol::ids::{ClusterName, Identity, MemberId};
+use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{
     Asker, ClockNote, Credentials, CredentialsError, Expected, FileError, KeyError, LocalIssuer,
-    LocalIssuerError, MemberKey, RenewGrant, RenewHandler, RenewRequest, Serial, TlsError, Trust, TrustClock,
+    LocalIssuerError, MemberKey, RenewGrant, RenewHandler, RenewRequest, TlsError, Trust, TrustClock,
     TrustStoreError,
 };
-use codeco_protocol::ids::{ClusterName, Identity, MemberId};
-use codeco_protocol::transport::{Backoff, BackoffBounds};
-use codeco_protocol::units::WallTime;
+use codeco_transport::{Backoff, BackoffBounds};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
@@ -190,7 +190,7 @@ impl Renewals {
             let state = self.state();
             let issuer = state.issuer.as_ref().filter(|issuer| self.may_issue(issuer));
             let issuer = issuer.and_then(|issuer| {
-                let serial = Serial::of_certificate(issuer.issuer().certificate()).ok()?;
+                let serial = codeco_transport::identity::serial_of(issuer.issuer().certificate()).ok()?;
                 Some((serial, issuer.issuer().validity().not_after))
             });
             IdentityState { renewals: state.renewals, renewed: state.renewed, issuer }
@@ -205,7 +205,7 @@ impl Renewals {
 
     /// Whether what it signs is believed: its authority is the one that issues.
     fn may_issue(&self, issuer: &LocalIssuer) -> bool {
-        codeco_protocol::identity::KeyHash::of_certificate(issuer.ca()) == Ok(self.trust.active())
+        codeco_transport::identity::KeyHash::of_certificate(issuer.ca()) == Ok(self.trust.active())
     }
 
     fn tell_clock(&self, member: &Member) {
@@ -289,7 +289,7 @@ impl Renewals {
     }
 
     fn is_active(&self, grant: &RenewGrant) -> bool {
-        codeco_protocol::identity::KeyHash::of_certificate(&grant.ca) == Ok(self.trust.active())
+        codeco_transport::identity::KeyHash::of_certificate(&grant.ca) == Ok(self.trust.active())
     }
 
     /// Hubs that are connected.

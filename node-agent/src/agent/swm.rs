@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use codeco_actors::clock::{boot_now, wall_now};
 use codeco_actors::evidence::Note;
-use codeco_actors::journal::{Journal, JournalError};
+use codeco_actors::journal::Journal;
 use codeco_actors::process::Member;
 use codeco_actors::supervision::ChildRef;
 use codeco_actors::swm::actor::{Effects, Restore, Started, WRITER};
@@ -22,6 +22,7 @@ use codeco_protocol::api::EventType;
 use codeco_protocol::demands::{ARCH_LABEL, architecture};
 use codeco_protocol::gossip::Fact;
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
+use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};

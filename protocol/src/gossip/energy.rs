@@ -6,7 +6,6 @@ use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Fact, View};
 use crate::ids::AppUid;
 use crate::units::{MicroJoules, MilliWatts};
 
@@ -83,15 +82,4 @@ pub struct EnergyFact {
     pub node: MicroJoules,
     /// What applications have used on it; at most [`APPS_METERED_MAX`].
     pub apps: Vec<AppEnergy>,
-}
-
-impl View {
-    /// Its energy, if it is a node.
-    #[must_use]
-    pub fn energy(&self) -> Option<&EnergyFact> {
-        match self.fact("energy") {
-            Some(Fact::Energy(fact)) => Some(fact),
-            _ => None,
-        }
-    }
 }

@@ -8,10 +8,10 @@ use super::energy::EnergyFact;
 use super::learning::{GateFact, LoadFact, ModelFact};
 use super::{ApiTokenFact, AppFact};
 use crate::demands::ClusterTraits;
-use crate::identity::Serial;
 use crate::ids::{AppName, ClusterName, Incarnation, MemberId, Namespace, NodeName, ReplicaId};
 use crate::messages::{HeldPhase, NodeFacts, RunPhase};
 use crate::resources::Resources;
+use crate::serial::Serial;
 use crate::token::{Term, Token};
 use crate::units::WallTime;
 

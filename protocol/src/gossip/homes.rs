@@ -2,7 +2,6 @@
 
 use bincode::{Decode, Encode};
 
-use super::{Fact, View};
 use crate::ids::{AppName, AppUid, Namespace};
 use crate::token::Epoch;
 
@@ -32,32 +31,4 @@ pub struct ApiTokenFact {
     pub role: String,
     /// SHA-256 of its text.
     pub sha256: [u8; 32],
-}
-
-impl View {
-    /// Applications the member speaks for, or keeps copies of.
-    pub fn apps(&self) -> impl Iterator<Item = &AppFact> {
-        self.facts().filter_map(|(_, fact)| match fact {
-            Fact::App(app) => Some(&**app),
-            _ => None,
-        })
-    }
-
-    /// API tokens the member has given out; `None` if it says nothing of any. Only a hub's count.
-    #[must_use]
-    pub fn api_tokens(&self) -> Option<&[ApiTokenFact]> {
-        match self.fact("api-tokens") {
-            Some(Fact::ApiTokens(tokens)) if self.identity.is_hub() => Some(tokens),
-            _ => None,
-        }
-    }
-
-    /// Where the member answers people.
-    #[must_use]
-    pub fn api(&self) -> Option<std::net::SocketAddr> {
-        match self.fact("api") {
-            Some(Fact::Api(address)) => Some(*address),
-            _ => None,
-        }
-    }
 }

@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 
 use bincode::{Decode, Encode};
 
-use super::seal::SealedDelta;
-use super::state::{Delta, Mark};
+use super::{Delta, Mark, SealedDelta};
 use crate::coordinate::Coordinate;
 use crate::ids::{Identity, MemberId};
 use crate::wire::WireMessage;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use codeco_protocol::gossip::RingConfig;
+use codeco_membership::RingConfig;
 use codeco_protocol::units::Micros;
 use codeco_simulations::membership::{self, Effort, Extent, Figures};
 use codeco_simulations::peak_megabytes;

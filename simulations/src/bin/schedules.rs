@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use codeco_simulations::{run, run_seeds};
+use codeco_simulations::schedules::{run, run_seeds};
 
 /// Plays seeded schedules of faults against ledger, lead and home in virtual time, checking the invariants at every
 /// step. The same seed gives the same events to the byte.

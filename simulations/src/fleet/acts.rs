@@ -14,7 +14,7 @@ use super::machine::FOR_GOOD;
 use super::net::{MILLION, Side};
 use super::scenario::{Act, FaultKind};
 use super::world::{Core, Event, World};
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// A span of seconds as microseconds.
 pub(crate) fn micros(seconds: f64) -> u64 {

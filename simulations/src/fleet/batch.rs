@@ -8,7 +8,7 @@ use super::counts::Counts;
 use super::kpis::Figure;
 use super::run::{Failure, Playing, Settled, run};
 use super::scenario::Scenario;
-use crate::log::fold;
+use crate::engine::log::fold;
 
 /// What many runs were like.
 #[derive(Debug, Clone, Default)]

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::scenario::{FaultKind, Scenario};
 use super::world::World;
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// Faults by kind.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -2,22 +2,22 @@
 //!
 //! As in production a core stands still while its records are synced: what depends on them leaves afterwards, and what
 //! arrives meanwhile is heard then. Everything else of its process goes on. What is left of a batch that was being written
-//! when its process died is for the journal's own reader to say ([`codeco_actors::journal::format`]).
+//! when its process died is for the journal's own reader to say ([`codeco_protocol::journal`]).
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::path::Path;
 
-use codeco_actors::journal::format;
 use codeco_placement::election::elector::{ElectorInput, ElectorOutput};
 use codeco_placement::home::{HomeInput, HomeOutput};
 use codeco_placement::ledger::{LedgerInput, LedgerOutput};
+use codeco_protocol::journal as format;
 use codeco_protocol::wire::WireMessage;
 
 use super::cores::Step;
 use super::machine::Journal;
 use super::world::{Core, Event, World};
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// How long a slow disk takes to sync, in microseconds.
 const SLOW_SYNC: std::ops::Range<u64> = 5_000..900_000;

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use codeco_actors::acm::answers::app_spec;
+use codeco_placement::spec::app_spec;
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::units::WallTime;
 
 use super::scenario::Act;
 use super::world::{Event, World};
-use crate::invariant::{Invariant, Violation};
+use crate::engine::invariant::{Invariant, Violation};
 
 /// Time after which a manifest is applied again that nobody has taken.
 const AGAIN: u64 = 1_000_000;
@@ -55,8 +55,7 @@ impl World {
         let wrong = |error: String| Violation::of(Invariant::Panic, error);
         let manifest = shape.manifest(copy, stop).map_err(wrong)?;
         let resolved = manifest.resolve(1).map_err(|errors| wrong(format!("{errors:?}")))?;
-        let mut spec = app_spec(resolved, &manifest);
-        spec.context.uid = uid_of(app, copy);
+        let spec = app_spec(resolved, &manifest, uid_of(app, copy));
         self.inform_home(at)?;
         let (now, wall) = (self.read_clock(at), WallTime(self.now / 1_000));
         let mut out = Vec::new();

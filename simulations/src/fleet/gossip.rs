@@ -1,14 +1,15 @@
 //! What processes tell each other over their connections of what they know.
 
-use codeco_actors::fabric::talk::{Known as _, Outgoing};
-use codeco_protocol::gossip::{Fact, GossipMessage, MembershipInput, Parting, StateError};
+use codeco_membership::spread::talk::{Known as _, Outgoing};
+use codeco_membership::{MembershipInput, Parting, StateError};
+use codeco_protocol::gossip::{Fact, GossipMessage};
 use codeco_protocol::ids::Identity;
 
 use super::links::LOOK_AFTER;
 use super::planted::Planted;
 use super::process::Link;
 use super::world::{Event, World};
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// What met a cut is sent again after this long, and then after twice as long each time, up to that.
 const RESEND: (u64, u64) = (60_000, 1_000_000);

@@ -13,8 +13,8 @@ use super::machine::NodePart;
 use super::scenario::{KpiShape, Measure, Stop};
 use super::series::seconds;
 use super::world::{Event, World};
-use crate::invariant::{Invariant, Violation};
-use crate::runtime::State;
+use crate::engine::invariant::{Invariant, Violation};
+use crate::engine::runtime::State;
 
 /// Between two looks, in microseconds: no figure of time is surer than this.
 const LOOK: u64 = 50_000;

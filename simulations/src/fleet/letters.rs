@@ -1,14 +1,14 @@
 //! Control messages between processes.
 
-use codeco_actors::swm::post::may_send;
 use codeco_placement::cores::Core as _;
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::home::Home;
 use codeco_placement::ledger::LedgerInput;
+use codeco_placement::senders::may_send;
 use codeco_protocol::messages::{Addressee, ControlMessage};
 
 use super::world::{Event, World};
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// A message to a core of the same process.
 const WITHIN: std::ops::Range<u64> = 10..300;
@@ -106,7 +106,7 @@ impl World {
         }
         self.counts.delivered += 1;
         let (name, other) = (&machine.name, &sender.name);
-        self.log.line(self.now, format_args!("{name} <- {other} {}", crate::log::Brief(message)));
+        self.log.line(self.now, format_args!("{name} <- {other} {}", crate::engine::log::Brief(message)));
         true
     }
 }

@@ -1,10 +1,10 @@
 //! Processes start, die and come back; what the disk gives back is compared with what was told to others.
 
+use codeco_membership::{MembershipInput, Ring};
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, Written};
 use codeco_placement::home::{Home, HomeConfig, HomeInput};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
-use codeco_protocol::gossip::{MembershipInput, Ring};
 use codeco_protocol::ids::{Identity, Incarnation};
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::units::BootTime;
@@ -14,9 +14,9 @@ use super::machine::machine_of;
 use super::netma::Eye;
 use super::process::Process;
 use super::world::{Core, Event, World};
-use crate::clock::Clock;
-use crate::invariant::{Invariant, Violation, check};
-use crate::runtime::State;
+use crate::engine::clock::Clock;
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::runtime::State;
 
 /// Members remembered from an earlier life that are dialled at a start.
 const CONTACTS: usize = 4;

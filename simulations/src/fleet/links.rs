@@ -1,7 +1,8 @@
 //! Connections between processes, and the membership over them.
 
-use codeco_actors::fabric::talk::{Outgoing, Talk};
-use codeco_protocol::gossip::{Liveness, MembershipInput, MembershipOutput, Parting, Probe};
+use codeco_membership::spread::talk::{Outgoing, Talk};
+use codeco_membership::{Liveness, MembershipInput, MembershipOutput, Parting};
+use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::Identity;
 use codeco_protocol::units::Micros;
 
@@ -9,7 +10,7 @@ use super::alarm::Alarm;
 use super::machine::machine_of;
 use super::process::Link;
 use super::world::{Event, World};
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// A connection notices a silent peer after this long.
 const IDLE: u64 = 5_000_000;

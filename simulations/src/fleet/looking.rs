@@ -1,6 +1,6 @@
 //! What a process makes of what it knows of others: who leads, who votes, which clusters there are, whom to reach.
 
-use codeco_actors::acm::clusters::{clusters_of, keepers_of, others_of};
+use codeco_placement::clusters::{clusters_of, keepers_of, others_of};
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::home::HomeInput;
 use codeco_placement::ledger::LedgerInput;
@@ -10,7 +10,7 @@ use codeco_protocol::ids::MemberId;
 use super::machine::machine_of;
 use super::process::Reaching;
 use super::world::World;
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// A home looks at clusters at least this often: what is known of them grows old.
 const HOME_LOOKS: u64 = 1_000_000;

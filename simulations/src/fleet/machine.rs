@@ -12,8 +12,8 @@ use codeco_protocol::units::MilliWatts;
 
 use super::process::Process;
 use super::scenario::Declared;
-use crate::clock::Clock;
-use crate::runtime::Runtime;
+use crate::engine::clock::Clock;
+use crate::engine::runtime::Runtime;
 
 /// Records after which a journal is replaced by a snapshot.
 pub(crate) const COMPACT_AT: usize = 2_048;

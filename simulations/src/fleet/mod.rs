@@ -1,8 +1,8 @@
 //! Whole fleets in one thread: hubs, leads and agents with the cores they have in production, in virtual time, from one
 //! seed.
 //!
-//! Each simulated process runs membership ([`codeco_protocol::gossip::Ring`]), state maps and what is said of them over
-//! each connection ([`codeco_actors::fabric::talk::Talk`]), ledger, elector with lead, and home; the simulator stands for
+//! Each simulated process runs membership ([`codeco_membership::Ring`]), state maps and what is said of them over
+//! each connection ([`codeco_membership::spread::talk::Talk`]), ledger, elector with lead, and home; the simulator stands for
 //! connections, disks, clocks, runtimes, guards and users. One file each:
 //!
 //! | file | what |

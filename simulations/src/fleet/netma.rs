@@ -4,18 +4,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codeco_actors::netma::{Netma, Seen};
+use codeco_membership::network::{Netma, Seen};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
-use codeco_protocol::transport::PathSample;
+use codeco_protocol::path::PathSample;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::machine::machine_of;
 use super::net::Net;
 use super::process::Link;
 use super::world::{Event, World};
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// Between two looks: at least, when a connection has come or gone, and otherwise. As in `codeco_actors::netma`.
 const LOOK: (u64, u64) = (250_000, 1_000_000);

@@ -8,7 +8,7 @@ use super::run::{Failure, begin, plan};
 use super::scenario::Scenario;
 use super::series::seconds;
 use super::world::World;
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// A span of a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]

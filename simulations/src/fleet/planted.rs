@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::process::Knowledge;
 use super::world::{Event, World};
-use crate::invariant::Violation;
-use crate::runtime::State;
+use crate::engine::invariant::Violation;
+use crate::engine::runtime::State;
 
 /// A defect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

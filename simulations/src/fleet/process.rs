@@ -5,20 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use codeco_actors::acm::clusters::Reach;
-use codeco_actors::fabric::maps::{self, Changes, concerns_all, is_behind};
-use codeco_actors::fabric::pacing::Pacing;
-use codeco_actors::fabric::passing::Asking;
-use codeco_actors::fabric::talk::{Known, Outgoing, Talk};
+use codeco_membership::spread::maps;
+use codeco_membership::spread::maps::{Changes, concerns_all, is_behind};
+use codeco_membership::spread::pacing::Pacing;
+use codeco_membership::spread::passing::Asking;
+use codeco_membership::spread::talk::{Known, Outgoing, Talk};
+use codeco_membership::{Liveness, OwnState, Ring, Signer, StateError, View, Views};
+use codeco_placement::clusters::Reach;
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
 use codeco_placement::telling::{AppGist, CopiesTold, Gist};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{
-    Delta, Fact, Hint, Liveness, Mark, MemberFact, OwnState, Ring, SealedDelta, Signer, StateError, View,
-    Views,
-};
+use codeco_protocol::gossip::{Delta, Fact, Hint, Mark, MemberFact, SealedDelta};
 use codeco_protocol::ids::{AppUid, ClusterName, Identity, MemberId, Role};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};

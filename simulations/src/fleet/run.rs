@@ -9,8 +9,8 @@ use super::planted::Planted;
 use super::scenario::{Act, At, Scenario};
 use super::series::{Sample, seconds};
 use super::world::{Event, World};
-use crate::invariant::{Invariant, Violation};
-use crate::log::fold;
+use crate::engine::invariant::{Invariant, Violation};
+use crate::engine::log::fold;
 
 /// Time between looks once faults have stopped: so long for each machine, and at least.
 const LOOK_COST: u64 = 100;

@@ -1,10 +1,10 @@
 //! How a run went, over its time: what plots are made of.
 
-use codeco_protocol::gossip::Liveness;
+use codeco_membership::Liveness;
 use serde::Serialize;
 
 use super::world::World;
-use crate::runtime::State;
+use crate::engine::runtime::State;
 
 /// The fleet at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]

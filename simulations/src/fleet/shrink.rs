@@ -3,7 +3,7 @@
 
 use super::run::{Failure, Playing, plan, run};
 use super::scenario::{At, Scenario};
-use crate::invariant::Invariant;
+use crate::engine::invariant::Invariant;
 
 /// Runs tried at most.
 const TRIES: u32 = 400;

@@ -10,7 +10,7 @@ use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, WallTime};
 use codeco_protocol::workload::{ChannelSpec, PartitionPolicy, RestartPolicy, WorkloadSpec};
 
 use super::world::World;
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 fn namespace() -> Namespace {
     Namespace::new("default").unwrap_or_else(|_| unreachable!("an RFC 1123 label"))

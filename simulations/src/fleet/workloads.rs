@@ -7,8 +7,8 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
 use super::world::{Event, World};
-use crate::invariant::Violation;
-use crate::runtime::State;
+use crate::engine::invariant::Violation;
+use crate::engine::runtime::State;
 
 impl World {
     pub(crate) fn start_workload(&mut self, at: usize, workload: Workload) {

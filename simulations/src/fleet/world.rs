@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_membership::{Parting, RingConfig};
 use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding};
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::home::HomeInput;
@@ -9,7 +10,7 @@ use codeco_placement::lead::LeadConfig;
 use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{LedgerConfig, LedgerInput};
 use codeco_protocol::demands::NodeTraits;
-use codeco_protocol::gossip::{GossipMessage, Parting, Probe, RingConfig};
+use codeco_protocol::gossip::{GossipMessage, Probe};
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::resources::Resources;
@@ -26,11 +27,11 @@ use super::profile::Profiler;
 use super::scenario::{Act, Profile, Scenario};
 use super::series::Series;
 use super::topology::ways;
-use crate::clock::Clock;
-use crate::invariant::Violation;
-use crate::log::EventLog;
-use crate::runtime::Runtime;
-use crate::wheel::Queue;
+use crate::engine::clock::Clock;
+use crate::engine::invariant::Violation;
+use crate::engine::log::EventLog;
+use crate::engine::runtime::Runtime;
+use crate::engine::wheel::Queue;
 
 /// Something that happens at one point of true time. Numbers of lives and links make events of the dead void.
 #[derive(Debug)]

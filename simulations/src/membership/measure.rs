@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use codeco_protocol::gossip::{Liveness, RingConfig};
+use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::units::Micros;
 
 use super::scenarios::{LOOK, PATIENCE, hold_some, join, quantile, seconds, settled};

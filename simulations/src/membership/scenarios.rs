@@ -1,6 +1,6 @@
 //! What can happen to a cluster, and what its members should make of it.
 
-use codeco_protocol::gossip::{Liveness, RingConfig};
+use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::units::Micros;
 
 use super::world::{Belief, World};

@@ -7,19 +7,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use codeco_actors::fabric::maps::{self, Changes, is_behind};
-use codeco_actors::fabric::passing::Asking;
-use codeco_actors::fabric::talk::{Known, Outgoing, Talk};
+use codeco_membership::spread::maps;
+use codeco_membership::spread::maps::{Changes, is_behind};
+use codeco_membership::spread::passing::Asking;
+use codeco_membership::spread::talk::{Known, Outgoing, Talk};
+use codeco_membership::{OwnState, Signer, StateError, View, Views};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{
-    Fact, GossipMessage, Hint, Mark, OwnState, SealedDelta, Signer, StateError, View, Views,
-};
+use codeco_protocol::gossip::{Fact, GossipMessage, Hint, Mark, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::scenarios::{PATIENCE, seconds};
 use super::world::{DELAY, World};
-use crate::wheel::Queue;
+use crate::engine::wheel::Queue;
 
 /// Until all have said what they know, and then between two changes.
 const PAUSE: Micros = Micros::from_secs(2);

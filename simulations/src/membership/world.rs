@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::wheel::Queue;
-use codeco_protocol::gossip::{
-    Life, Liveness, MembershipInput as In, MembershipOutput as Out, Parting, Probe, Ring, RingConfig, Rumor,
-    Shared,
+use codeco_membership::{
+    Liveness, MembershipInput as In, MembershipOutput as Out, Parting, Ring, RingConfig, Shared,
 };
+use codeco_protocol::gossip::{Life, Probe, Rumor};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::links::Links;
 use super::rumors::{Rumors, Said};
+use crate::engine::wheel::Queue;
 
 /// A connection notices a silent peer after this long.
 const IDLE: Micros = Micros::from_secs(5);

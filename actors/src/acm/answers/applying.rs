@@ -1,19 +1,17 @@
 //! Taking applications in, once they are known to be right, and to be this home's.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codeco_placement::home::{AppSpec, ApplyError, NodeSeen, ServiceSpec};
+use codeco_membership::View;
+use codeco_placement::home::{AppSpec, ApplyError, NodeSeen};
+use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, Each, ErrorBody, ResolvedApp, codes};
-use codeco_protocol::gossip::View;
 use codeco_protocol::ids::{AppName, AppUid};
-use codeco_protocol::messages::AppContext;
 
 use super::fleet::{MemberFleet, error};
 use super::intents::{beyond_processes, without_effect};
 use crate::acm::fleet::{ApiError, Applied};
 use crate::clock::{boot_now, wall_now};
-use crate::evidence::profile_on_wire;
 use crate::swm::actor::ask;
 
 /// How long an apply waits for a second member to hold the specification.
@@ -61,7 +59,7 @@ impl MemberFleet {
         self.is_ours(&namespace, &name).await?;
         let mut warnings = self.warnings(app, &resolved);
         warnings.extend(self.infeasible(app).await);
-        let spec = app_spec(resolved, app);
+        let spec = app_spec(resolved, app, AppUid::random());
         let nodes = self.nodes_for(&spec);
         let applied = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.see_nodes(nodes));
@@ -128,37 +126,4 @@ pub(super) fn not_taken(name: &AppName, why: &ApplyError) -> ApiError {
         ApplyError::Full => (409, codes::HUB_FULL, "`codeco get apps -A` lists them"),
     };
     error(status, code, Some(format!("app/{name}")), why.to_string(), &format!("{next}; nothing was changed"))
-}
-
-/// The application as the home keeps it.
-#[must_use]
-pub fn app_spec(resolved: ResolvedApp, app: &CodecoApp) -> AppSpec {
-    let pairs = |map: BTreeMap<String, String>| map.into_iter().collect::<Vec<_>>();
-    let demands = super::intents::demands_of(&resolved);
-    AppSpec {
-        context: AppContext {
-            uid: AppUid::random(),
-            namespace: resolved.namespace,
-            name: resolved.name,
-            profile: profile_on_wire(resolved.profile),
-            channels: resolved.channels,
-            demands,
-        },
-        services: resolved
-            .services
-            .into_iter()
-            .map(|service| ServiceSpec {
-                name: service.name,
-                replicas: service.replicas,
-                spec: service.workload,
-                node_selector: pairs(service.node_selector),
-                cluster_selector: pairs(service.cluster_selector),
-                max_unavailable: service.max_unavailable,
-                on_reconnect: service.on_reconnect,
-                spread: super::intents::limits_of(service.spread),
-                regions: service.regions,
-            })
-            .collect(),
-        manifest_json: serde_json::to_string(app).unwrap_or_default(),
-    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use codeco_protocol::api::NodeView;
 use codeco_protocol::gossip::AppFact;
 use codeco_protocol::ids::{AppUid, ClusterName, Identity, MemberId};
-use codeco_protocol::transport::PeerConnection;
+use codeco_transport::PeerConnection;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 

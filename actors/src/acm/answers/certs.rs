@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::evidence::Note;
-use crate::fabric::Commons;
+use codeco_membership::View;
 use codeco_protocol::api::{
     CaView, CertState, CertView, Condition, ConditionStatus, EventType, List, RevokedView, codes,
 };
-use codeco_protocol::gossip::{CertificateFact, View};
-use codeco_protocol::identity::{ChainSummary, KeyHash, Revoked, Serial, Trust, certificate_pem};
+use codeco_protocol::gossip::CertificateFact;
 use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::serial::Serial;
 use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{ChainSummary, KeyHash, Revoked, Trust, certificate_pem};
 use serde::{Deserialize, Serialize};
 
 use super::fleet::{MemberFleet, error};
 use crate::acm::fleet::{ApiError, Filter};
+use crate::evidence::Note;
+use crate::fabric::Commons;
 
 /// How far a hand-over to another authority has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

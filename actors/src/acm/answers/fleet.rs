@@ -11,10 +11,10 @@ use codeco_protocol::api::{
     ErrorCode, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView,
     ReplicaView, RevisionView, RevokedView, Selector, SelectorError, ShadowView, codes,
 };
-use codeco_protocol::identity::{Invitation, Registrar};
 use codeco_protocol::ids::{
     AppName, ClusterName, Identity, MemberId, Namespace, NodeName, Role, ServiceName,
 };
+use codeco_transport::identity::{Invitation, Registrar};
 
 use super::certs::CertAuthority;
 use super::places::{cluster_views, node_view, ordered};

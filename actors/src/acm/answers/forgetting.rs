@@ -1,7 +1,7 @@
 //! Removing a node for good.
 
+use codeco_membership::Liveness;
 use codeco_protocol::api::codes;
-use codeco_protocol::gossip::Liveness;
 use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
 
 use super::fleet::{MemberFleet, error};

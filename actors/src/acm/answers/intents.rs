@@ -4,54 +4,15 @@
 
 use std::fmt::Display;
 
+use codeco_placement::spec::demands_of;
 use codeco_protocol::api::{
-    CodecoApp, ComplianceClass, FailureTolerance, IntentView, QosClass, ResolvedApp, ResolvedService,
-    SecurityClass, Spread, ignored_by_processes, needs_kubernetes,
+    CodecoApp, IntentView, ResolvedApp, ResolvedService, ignored_by_processes, needs_kubernetes,
 };
-use codeco_protocol::demands::{Apart, Demands, Level, Priority, SpreadLimits};
+use codeco_protocol::demands::{Apart, Level};
 use codeco_protocol::workload::PartitionPolicy;
 
 /// Most fields in one warning.
 const FIELDS_NAMED_MAX: usize = 16;
-
-/// What an application demands of all its places.
-pub(super) fn demands_of(resolved: &ResolvedApp) -> Demands {
-    Demands {
-        priority: match resolved.qos {
-            QosClass::Gold => Priority::Gold,
-            QosClass::Silver => Priority::Silver,
-            QosClass::BestEffort => Priority::BestEffort,
-        },
-        security: match resolved.security {
-            SecurityClass::High => Level::High,
-            SecurityClass::Good => Level::Good,
-            SecurityClass::Medium => Level::Medium,
-            SecurityClass::Low => Level::Low,
-            SecurityClass::None => Level::None,
-        },
-        compliance: match resolved.compliance {
-            ComplianceClass::High => Level::High,
-            ComplianceClass::Medium => Level::Medium,
-            ComplianceClass::Low => Level::Low,
-        },
-        apart: match resolved.failure_tolerance {
-            FailureTolerance::High => Apart::Clusters,
-            FailureTolerance::Medium => Apart::Nodes,
-            FailureTolerance::Low => Apart::Profile,
-        },
-        energy_limit_percent: resolved.energy_limit_percent,
-        copies: resolved.services.iter().map(|s| (s.name.clone(), s.replicas)).collect(),
-        adopt_after: resolved.adopt_after,
-    }
-}
-
-pub(super) fn limits_of(spread: Spread) -> SpreadLimits {
-    SpreadLimits {
-        per_node: spread.max_per_node,
-        per_cluster: spread.max_per_cluster,
-        per_zone: spread.max_per_zone,
-    }
-}
 
 /// Every intent as it holds, defaults filled in, from the manifest a home keeps. Empty if that cannot be read.
 pub(super) fn effective(manifest_json: &str) -> Vec<IntentView> {

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use codeco_membership::Liveness;
 use codeco_protocol::api::{CheckUp, CheckView, DoctorView, LinkView, Verdict, codes};
-use codeco_protocol::gossip::Liveness;
 use codeco_protocol::ids::MemberId;
-use codeco_protocol::transport::{Impairment, PeerConnection};
 use codeco_protocol::units::{Micros, WallTime};
+use codeco_transport::{Impairment, PeerConnection};
 use futures::future::join_all;
 
 use super::fleet::{MemberFleet, error};

@@ -36,7 +36,6 @@ mod stuck;
 mod versions;
 mod views;
 
-pub use applying::app_spec;
 pub use certs::{CertAuthority, Certified, Handover, Standing, standings};
 pub use fleet::MemberFleet;
 pub(super) use naming::called;

@@ -1,8 +1,8 @@
 //! Names that are clear in the whole fleet. A node speaks of itself and its cluster by short names; people read answers
 //! of many clusters side by side.
 
+use codeco_membership::View;
 use codeco_protocol::api::{ActorView, DecisionLevel, DecisionView, EventView, LinkView};
-use codeco_protocol::gossip::View;
 use codeco_protocol::ids::ClusterName;
 
 /// A member as people call it: `CLUSTER/NODE`, or a hub's name.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use codeco_membership::{Liveness, View};
 use codeco_protocol::api::{
     ClusterStatus, ClusterView, Condition, ConditionStatus, ElectorateView, NodeStatus, NodeView, VoterView,
 };
-use codeco_protocol::gossip::{BrakeFact, ElectorateFact, Liveness, View};
+use codeco_protocol::gossip::{BrakeFact, ElectorateFact};
 use codeco_protocol::ids::{ClusterName, NodeName};
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::resources::{PODS, Resources};

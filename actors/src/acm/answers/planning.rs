@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
-use crate::evidence::{Note, decision_view};
-use crate::fabric::InspectRequest;
-use crate::swm::actor::ask;
 use codeco_placement::home::{ApplyError, Plan, PlanAction, Planned};
 use codeco_placement::ledger::Upkeep;
+use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{
     CodecoApp, EventType, PlanView, PlannedAction, PlannedReplica, codes, differences,
 };
-use codeco_protocol::ids::{ClusterName, NodeName};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
-use super::applying::{app_spec, not_taken};
+use super::applying::not_taken;
 use super::fleet::{MemberFleet, error};
 use crate::acm::fleet::{ApiError, Filter};
+use crate::evidence::{Note, decision_view};
+use crate::fabric::InspectRequest;
+use crate::swm::actor::ask;
 
 /// Pause between two looks at a plan.
 const LOOK: Duration = Duration::from_millis(10);
@@ -26,7 +27,7 @@ impl MemberFleet {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         let mut warnings = self.warnings(app, &resolved);
-        let spec = app_spec(resolved, app);
+        let spec = app_spec(resolved, app, AppUid::random());
         let object = Some(format!("app/{name}"));
         let unavailable = |why: String| {
             let message = format!("{name} cannot be planned now: {why}");

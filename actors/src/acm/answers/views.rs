@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_membership::Liveness;
 use codeco_placement::home::{App, Home, HomeReplica, Progress};
 use codeco_protocol::api::{
     AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView,
     ServiceView, UsedEnergy, rfc3339,
 };
-use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, Liveness, ReplicaFact};
+use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::units::{BootTime, MicroJoules, WallTime};

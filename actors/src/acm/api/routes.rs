@@ -13,9 +13,9 @@ use codeco_protocol::api::{
     CaView, CodecoApp, DoctorView, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
     load_manifests,
 };
-use codeco_protocol::identity::{Invitation, MEMBERS_PER_TOKEN_MAX};
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use codeco_protocol::text;
+use codeco_transport::identity::{Invitation, MEMBERS_PER_TOKEN_MAX};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 

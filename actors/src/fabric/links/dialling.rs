@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_protocol::identity::Expected;
 use codeco_protocol::ids::{Identity, MemberId, Role};
-use codeco_protocol::transport::{Backoff, BackoffBounds, ConnectError, is_relayed};
 use codeco_protocol::units::{BootTime, Micros};
+use codeco_transport::identity::Expected;
+use codeco_transport::{Backoff, BackoffBounds, ConnectError, is_relayed};
 
 use super::super::relays::Try;
 use super::super::routes::{Routes, Way};

@@ -3,13 +3,13 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use codeco_protocol::identity::{
+use codeco_protocol::ids::Role;
+use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{
     Ca, Invitation, JoinGrant, JoinRefusal, JoinRefusalCode, JoinReply, JoinRequest, JoinToken, MemberKey,
     RenewGrant, RenewReply, RenewRequest, Revocation, Revoked, SignedTrust, TokenBook, TokenBookLimits,
     Trust, TrustDomain, TrustList, Validity,
 };
-use codeco_protocol::ids::Role;
-use codeco_protocol::units::WallTime;
 
 use super::{OWN, cluster, node};
 

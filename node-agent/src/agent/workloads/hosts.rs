@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_actors::clock::boot_now;
-use codeco_protocol::gossip::{Liveness, View};
+use codeco_membership::{Liveness, View};
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 

@@ -13,7 +13,7 @@ use super::super::invariants::{Brakes, Said, check_links};
 use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
 use super::Step;
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// What a lead says of its cluster besides what is urgent is published this often.
 const REST_EVERY: Micros = Micros::from_millis(250);
@@ -42,7 +42,7 @@ impl World {
         let office = elector.in_office().map(codeco_placement::lead::Lead::term);
         let led = elector.leads(now);
         let was_ready = elector.lead().is_ready();
-        let before = replayed.as_ref().and_then(|input| crate::replay::before(elector, now, input));
+        let before = replayed.as_ref().and_then(|input| crate::engine::replay::before(elector, now, input));
         let told = told_of(&inputs);
         for input in &inputs {
             let ElectorInput::Message { message, .. } = input else { continue };
@@ -65,7 +65,7 @@ impl World {
         // One that has just become ready has answered nothing before.
         if let Some(input) = replayed.filter(|_| elector.lead().is_ready() == was_ready) {
             self.counts.replays += 1;
-            crate::replay::elector_or_after_time(elector, before, now, &input, &out)?;
+            crate::engine::replay::elector_or_after_time(elector, before, now, &input, &out)?;
         }
         let changed = elector.in_office().map(codeco_placement::lead::Lead::term) != office;
         // Whoever begins to act is looked at, so that of two the second is.

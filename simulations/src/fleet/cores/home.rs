@@ -9,7 +9,7 @@ use super::super::disks::Written;
 use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
 use super::Step;
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 impl World {
     pub(crate) fn feed_home(&mut self, at: usize, input: HomeInput) -> Result<(), Violation> {
@@ -32,7 +32,7 @@ impl World {
         if let Some(input) = replayed {
             self.counts.replays += 1;
             let timely = out.iter().any(|o| matches!(o, HomeOutput::Journal(HomeRecord::Lost { .. })));
-            crate::replay::home(home, now, &input, timely)?;
+            crate::engine::replay::home(home, now, &input, timely)?;
         }
         self.carry_home(at, out)
     }

@@ -11,7 +11,7 @@ use super::super::machine::Machine;
 use super::super::planted::Planted;
 use super::super::world::{Core, Event, World};
 use super::Step;
-use crate::invariant::Violation;
+use crate::engine::invariant::Violation;
 
 /// How long after a process was held up it may not yet have done what was due.
 const HELD_SLACK: u64 = 200_000;
@@ -41,7 +41,7 @@ impl World {
         }
         if let Some(input) = replayed {
             self.counts.replays += 1;
-            crate::replay::ledger(ledger, now, &input)?;
+            crate::engine::replay::ledger(ledger, now, &input)?;
         }
         self.carry_ledger(at, out, quiet)
     }

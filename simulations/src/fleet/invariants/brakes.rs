@@ -3,14 +3,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::i6_stops::Places;
-use crate::invariant::{Invariant, Violation, check};
 use codeco_placement::attempt::Stage;
 use codeco_placement::brake::Missing;
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_protocol::ids::{MemberId, NodeName, ReplicaId};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
+
+use super::i6_stops::Places;
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// What a node has just said: of which replicas, and who it is, if it said all that it holds.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::Token;
 
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// An attempt that a node has closed.
 #[derive(Debug, Clone, Copy)]

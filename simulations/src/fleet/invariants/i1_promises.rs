@@ -3,7 +3,7 @@
 use codeco_placement::ledger::Ledger;
 use codeco_protocol::resources::Resources;
 
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// A ledger has taken a step: what it promises now it promised before, or there is room for it.
 pub(crate) fn check_promises(

@@ -7,7 +7,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::{MandateId, Token};
 
 use super::super::world::World;
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// See the module.
 #[derive(Debug, Default)]

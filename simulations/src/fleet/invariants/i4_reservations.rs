@@ -4,7 +4,7 @@ use codeco_placement::ledger::Ledger;
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::units::{BootTime, Micros};
 
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// How late a tick may be.
 const TICK_SLACK: Micros = Micros::from_millis(100);

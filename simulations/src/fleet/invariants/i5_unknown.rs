@@ -7,7 +7,7 @@ use codeco_protocol::ids::Incarnation;
 use codeco_protocol::messages::ControlMessage;
 
 use super::super::world::World;
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// Which lives of nodes have told which members what they have.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::super::world::World;
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// How long an order of a lead may wait for its records.
 const HELD_BACK: u64 = 3_000_000;

@@ -2,7 +2,7 @@
 
 use codeco_placement::lead::Lead;
 
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// A lead has taken a step: what is reserved on links and uplink fits.
 pub(crate) fn check_links(lead: &Lead) -> Result<(), Violation> {

@@ -11,7 +11,7 @@ use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::token::Token;
 
 use super::super::world::World;
-use crate::runtime::State;
+use crate::engine::runtime::State;
 
 /// A copy that runs: where, under which token, of which generation, how far.
 type Copy = (usize, Token, u64, State);

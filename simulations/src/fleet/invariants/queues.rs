@@ -2,7 +2,7 @@
 
 use super::super::machine::COMPACT_AT;
 use super::super::world::World;
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// Events that may wait for each machine.
 const EVENTS_EACH: usize = 4_000;

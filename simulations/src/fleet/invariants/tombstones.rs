@@ -7,7 +7,7 @@ use codeco_placement::ledger::LedgerRecord;
 use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::token::{MandateId, Token};
 
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 /// See the module.
 #[derive(Debug, Default)]

@@ -1,12 +1,13 @@
 //! Views agree after healing: everybody who lives is seen as alive by all others of its cluster and by hubs, and its facts
 //! are known as far as it has told them.
 
-use codeco_protocol::gossip::{Liveness, Mark};
+use codeco_membership::Liveness;
+use codeco_protocol::gossip::Mark;
 use codeco_protocol::ids::MemberId;
 
 use super::super::machine::machine_of;
 use super::super::world::World;
-use crate::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check};
 
 impl World {
     /// What somebody does not see or know of another as it is.

@@ -1,0 +1,102 @@
+//! Solves an instance of Google's machine reassignment problem, with the command line of the ROADEF/EURO challenge 2012.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+
+use clap::Parser;
+use codeco_solver::check;
+use codeco_workloads::reassignment::{Limits, read_assignment, read_model, solve, write_assignment};
+
+/// Kept for writing the answer, of the time that is given.
+const RESERVE: Duration = Duration::from_millis(100);
+/// As asked for with `-name`.
+const NAME: &str = "codeco";
+
+/// Looks for a better assignment of processes to machines, until the time is over, and writes the best one; also when it
+/// is interrupted (SIGINT, SIGTERM).
+#[derive(Debug, Parser)]
+#[command(name = "machine-reassignment", after_help = "With -name it prints its name first.")]
+struct Arguments {
+    /// Seconds from the start until the answer is written.
+    #[arg(short = 't', value_name = "SECONDS", default_value_t = 300.0, value_parser = parse_seconds)]
+    time: f64,
+    /// The instance.
+    #[arg(short = 'p', value_name = "MODEL")]
+    model: PathBuf,
+    /// Its assignment to start from.
+    #[arg(short = 'i', value_name = "INITIAL")]
+    initial: PathBuf,
+    /// Where the answer goes.
+    #[arg(short = 'o', value_name = "NEW")]
+    new: PathBuf,
+    /// Seed of everything random.
+    #[arg(short = 's', value_name = "SEED", default_value_t = 1)]
+    seed: u64,
+    /// Searches side by side; as many as the machine has cores if not given.
+    #[arg(long)]
+    threads: Option<usize>,
+}
+
+fn parse_seconds(text: &str) -> Result<f64, String> {
+    let seconds = text.parse().ok().filter(|seconds| (0.0..=1e6).contains(seconds));
+    seconds.ok_or_else(|| format!("{text:?} is not a time: expected seconds, such as 300"))
+}
+
+fn main() -> ExitCode {
+    let began = Instant::now();
+    // The challenge's own way of asking, which looks like four options.
+    let is_name = |argument: &String| argument == "-name";
+    let all: Vec<String> = std::env::args().collect();
+    if all.iter().any(is_name) {
+        println!("{NAME}");
+        if all.len() == 2 {
+            return ExitCode::SUCCESS;
+        }
+    }
+    let arguments = Arguments::parse_from(all.into_iter().filter(|argument| !is_name(argument)));
+    match run(&arguments, began) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("machine-reassignment: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: &Arguments, began: Instant) -> Result<(), Box<dyn std::error::Error>> {
+    let stop = Arc::new(AtomicBool::new(false));
+    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+        signal_hook::flag::register(signal, Arc::clone(&stop))?;
+    }
+    let problem = Arc::new(read_model(&arguments.model)?);
+    let before = read_assignment(&arguments.initial, &problem)?;
+    let costs = check(&problem, &before, &before)
+        .map_err(|broken| format!("{}: {broken}", arguments.initial.display()))?;
+    // Whoever kills it finds an answer, too.
+    write_assignment(&arguments.new, &before)?;
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let limits = Limits {
+        deadline: began + Duration::from_secs_f64(arguments.time).saturating_sub(RESERVE),
+        threads: arguments.threads.unwrap_or(cores).max(1),
+        seed: arguments.seed,
+    };
+    let answer = solve(&problem, &before, limits, &stop)?;
+    let found = check(&problem, &before, &answer.assignment)?;
+    write_assignment(&arguments.new, &answer.assignment)?;
+    let moves = before.iter().zip(&answer.assignment).filter(|(from, to)| from != to).count();
+    println!(
+        "cost {} (load {}, balance {}, processes {}, services {}, machines {}), before {}, {moves} moves, {:.1} s",
+        found.total(),
+        found.load,
+        found.balance,
+        found.replicas,
+        found.services,
+        found.distance,
+        costs.total(),
+        began.elapsed().as_secs_f64(),
+    );
+    Ok(())
+}

@@ -1,0 +1,26 @@
+//! Writes the small mixed cases as integer programs, for a solver that proves their lowest costs.
+
+use std::path::PathBuf;
+
+use clap::Parser;
+use codeco_workloads::mixed::{case, program};
+
+/// Writes a file `SEED.lp` for each case; `bench/workloads/optima/prove.py` solves them.
+#[derive(Debug, Parser)]
+#[command(name = "mixed-programs")]
+struct Arguments {
+    /// Where they go.
+    folder: PathBuf,
+    /// How many of them.
+    #[arg(default_value_t = 42)]
+    cases: u64,
+}
+
+fn main() -> std::io::Result<()> {
+    let Arguments { folder, cases } = Arguments::parse();
+    std::fs::create_dir_all(&folder)?;
+    for seed in 0..cases {
+        std::fs::write(folder.join(format!("{seed}.lp")), program(&case(seed)))?;
+    }
+    Ok(())
+}

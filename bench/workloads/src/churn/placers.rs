@@ -1,0 +1,232 @@
+//! Who chooses places: ours as leads do, and the policies of others.
+
+use codeco_placement::advice::Outlook;
+use codeco_placement::delay::Delay;
+use codeco_placement::rebalance::plan;
+use codeco_placement::score::{Partner, Site, rank_nodes};
+use codeco_placement::together::together;
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::{Micros, MilliWatts};
+
+use super::Failed;
+use super::state::{Replica, State, name};
+use crate::policies::{
+    BestFit, Cluster, DotProduct, KubeScheduler, Node, NodeId, Nomad, Peaks, Place, Pod, Policy, PowerModel,
+    Scorer, Sparrow, TwoChoices,
+};
+
+/// Chooses places in a cluster.
+pub(super) trait Placer {
+    fn name(&self) -> &'static str;
+
+    /// The node for a replica, or nothing if none has room.
+    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed>;
+
+    /// Nodes for the replicas of an application that comes.
+    fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, Failed> {
+        let mut state = state.clone();
+        let place = |replica: &usize| {
+            state.replicas[*replica].at = self.place(&state, &state.replicas[*replica])?;
+            Ok(state.replicas[*replica].at)
+        };
+        replicas.iter().map(place).collect()
+    }
+
+    /// Better nodes for replicas that run, in the order in which they move; asked for once in an hour.
+    fn moves(&mut self, _state: &State<'_>) -> Result<Vec<(usize, usize)>, Failed> {
+        Ok(Vec::new())
+    }
+}
+
+/// Ours: what a lead does with a replica that comes, and what `codeco rebalance --apply` does.
+pub(super) struct Codeco {
+    /// Most moves in an hour.
+    pub(super) moves: usize,
+    /// How long it searches for them.
+    pub(super) looks: u32,
+}
+
+impl Placer for Codeco {
+    fn name(&self) -> &'static str {
+        if self.moves == 0 { "codeco, nothing moved" } else { "codeco" }
+    }
+
+    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed> {
+        let sites = state.free().into_iter().enumerate().filter(|(node, _)| state.is_open(*node));
+        let size = state.size(replica);
+        let site = |(node, free)| {
+            let machine = &state.days.machines[node];
+            let beside = |other: &&Replica| {
+                (other.app, other.service, other.at) == (replica.app, replica.service, Some(node))
+            };
+            let partner = |(other, limit)| Partner {
+                delay: Some(Delay { one_way: state.days.delay(node, other), estimated: false }),
+                limit: Some(limit),
+                assured: false,
+                channel: "".into(),
+                other: "".into(),
+            };
+            Site {
+                name: name(node),
+                id: MemberId(node as u128),
+                capacity: machine.capacity.clone(),
+                free,
+                labels: Default::default(),
+                power: Some(machine.power),
+                copies: u32::try_from(state.replicas.iter().filter(beside).count()).unwrap_or(u32::MAX),
+                partners: state.partners(replica).map(partner).collect(),
+                bid: None,
+                age: Micros(0),
+                barred: None,
+                outlook: Outlook::Off,
+                draws: Some(MilliWatts(machine.power.1.0 * size.cpu.0 / machine.capacity.cpu.0)),
+                cost: Some(machine.price * size.cpu.0 / 1_000),
+            }
+        };
+        let sites: Vec<Site> = sites.map(site).collect();
+        let ranking = rank_nodes(&sites, size, &[], state.days.apps[replica.app].profile, &state.usual()?);
+        Ok(ranking.best().and_then(|best| usize::try_from(best.id.0).ok()))
+    }
+
+    fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, Failed> {
+        let (mut state, mut failed) = (state.clone(), None);
+        let services = |replica: &usize| &state.days.apps[state.replicas[*replica].app].services;
+        let talks = replicas.iter().map(|replica| services(replica).len() > 1);
+        let talks: Vec<bool> = talks.collect();
+        let places = together(
+            replicas.len(),
+            |at| talks[at],
+            |at, places: &[Option<usize>]| {
+                replicas.iter().zip(places).for_each(|(replica, place)| state.replicas[*replica].at = *place);
+                let place = self.place(&state, &state.replicas[replicas[at]]);
+                place.unwrap_or_else(|error| {
+                    failed = Some(error);
+                    None
+                })
+            },
+        );
+        failed.map_or(Ok(places), Err)
+    }
+
+    fn moves(&mut self, state: &State<'_>) -> Result<Vec<(usize, usize)>, Failed> {
+        if self.moves == 0 {
+            return Ok(Vec::new());
+        }
+        let (survey, numbers) = state.survey()?;
+        let plan = plan(&survey, self.moves, 1, looks(self.looks))?;
+        let number = |step: &codeco_placement::rebalance::Step| {
+            let at = survey.running.iter().position(|running| running.replica == step.replica)?;
+            Some((numbers[at], usize::try_from(step.to.0.0).ok()?))
+        };
+        Ok(plan.steps.iter().filter_map(number).collect())
+    }
+}
+
+/// The progress of a search that ends after so many looks.
+pub(super) fn looks(most: u32) -> impl FnMut() -> f64 {
+    let mut looks = 0;
+    move || {
+        looks += 1;
+        if looks > most { 1.0 } else { f64::from(looks - 1) / f64::from(most) }
+    }
+}
+
+/// What is free on the nodes that can be had, and the replica, as policies know them.
+fn known(state: &State<'_>, replica: &Replica) -> Result<(Cluster, Pod), Failed> {
+    let amount = |of: u64| u32::try_from(of).unwrap_or(u32::MAX);
+    let pod = |replica: &Replica| {
+        let size = state.size(replica);
+        Pod { cpu: amount(size.cpu.0), memory: amount(size.memory.0 >> 20), ..Pod::default() }
+    };
+    let machines = state.days.machines.iter().map(|machine| Node {
+        cpu: amount(machine.capacity.cpu.0),
+        memory: amount(machine.capacity.memory.0 >> 20),
+        gpus: 0,
+    });
+    let mut cluster = Cluster::new(machines);
+    let nodes = || (0..).map(NodeId).take(state.days.machines.len());
+    for other in &state.replicas {
+        if let Some(node) = other.at.and_then(|at| nodes().nth(at)) {
+            cluster.place(&pod(other), Place { node, gpus: 0 })?;
+        }
+    }
+    nodes().filter(|node| !state.is_open(node.index())).for_each(|node| cluster.leave(node));
+    Ok((cluster, pod(replica)))
+}
+
+/// A policy that knows nodes by what is free on them.
+struct Known(Box<dyn Policy>);
+
+impl Placer for Known {
+    fn name(&self) -> &'static str {
+        self.0.name()
+    }
+
+    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed> {
+        let (cluster, pod) = known(state, replica)?;
+        Ok(self.0.choose(&cluster, &pod).map(|place| place.node.index()))
+    }
+}
+
+/// kube-scheduler as somebody sets it up who knows which services talk: each prefers the sites of those it talks to. Its
+/// scores for resources are those that it has by default, and that for affinity counts twice, as it does there
+/// (`apis/config/v1/default_plugins.go`, `interpodaffinity/scoring.go`).
+struct Affinity {
+    free: KubeScheduler,
+    balanced: KubeScheduler,
+}
+
+impl Affinity {
+    const WEIGHT: u64 = 2;
+}
+
+impl Placer for Affinity {
+    fn name(&self) -> &'static str {
+        "kube-scheduler with affinity"
+    }
+
+    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed> {
+        let (cluster, pod) = known(state, replica)?;
+        let site = |node: usize| state.days.machines[node].site;
+        let beside = |node: NodeId| {
+            state.partners(replica).filter(|(at, _)| site(*at) == site(node.index())).count() as u64
+        };
+        let open = || cluster.open(&pod).map(|(node, _)| beside(node));
+        let (least, most) = (open().min().unwrap_or(0), open().max().unwrap_or(0));
+        let place = self.free.choose_with(&cluster, &pod, |node, free| {
+            let affinity = (100 * (beside(node) - least)).checked_div(most - least).unwrap_or(0);
+            Self::WEIGHT * affinity + self.balanced.score(free, &pod)
+        });
+        Ok(place.map(|place| place.node.index()))
+    }
+}
+
+/// All baselines that have something to go by without GPUs. Power models for Peaks go through what nodes draw when idle, and
+/// at full load, nearly in a straight line.
+pub(super) fn baselines(state: &State<'_>, seed: u64) -> Vec<Box<dyn Placer>> {
+    const BEND: f64 = 0.002;
+    /// Of an application, on average: a job for Sparrow.
+    const REPLICAS: usize = 5;
+    let model = |machine: &super::days::Machine| {
+        let (idle, full) = (machine.power.0.as_f64() / 1_000.0, machine.power.1.as_f64() / 1_000.0);
+        let k1 = (full - idle) / ((BEND * 100.0).exp() - 1.0);
+        PowerModel { k0: idle - k1, k1, k2: BEND }
+    };
+    let policies: Vec<Box<dyn Policy>> = vec![
+        Box::new(KubeScheduler::new(Scorer::LeastAllocated, seed)),
+        Box::new(KubeScheduler::new(Scorer::BalancedAllocation, seed)),
+        Box::new(KubeScheduler::new(Scorer::MostAllocated, seed)),
+        Box::new(Nomad::service(seed)),
+        Box::new(TwoChoices::new(seed)),
+        Box::new(Sparrow::new(REPLICAS, seed)),
+        Box::new(DotProduct::default()),
+        Box::new(BestFit::default()),
+        Box::new(Peaks::new(state.days.machines.iter().map(model).collect())),
+    ];
+    let affinity = Affinity {
+        free: KubeScheduler::new(Scorer::LeastAllocated, seed),
+        balanced: KubeScheduler::new(Scorer::BalancedAllocation, seed),
+    };
+    let known = policies.into_iter().map(|policy| Box::new(Known(policy)) as Box<dyn Placer>);
+    std::iter::once(Box::new(affinity) as Box<dyn Placer>).chain(known).collect()
+}

@@ -1,0 +1,156 @@
+//! Probes over one connection, and what their silence means.
+
+use codeco_protocol::gossip::Probe;
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::pulse::Pace;
+use super::{Edge, Ring, RingConfig, counts_as_living};
+use crate::{Liveness, MembershipOutput};
+
+/// Edges at which the period is the configured one; with more, each is probed less often, so that the bytes of a member
+/// do not grow with their number.
+const EDGES_REFERENCE: u64 = 8;
+
+impl Ring {
+    /// The period of each edge at the present number of them.
+    pub(super) fn period(&self) -> Micros {
+        let connected = self.edges.connected() as u64;
+        Micros(self.config.period.0 * connected.max(EDGES_REFERENCE) / EDGES_REFERENCE)
+    }
+
+    pub(super) fn pace(&self) -> Pace {
+        let RingConfig { retry, window, .. } = self.config;
+        Pace { period: self.period(), soon: retry, retry: self.health.stretched(retry), window }
+    }
+
+    /// Sends what is due.
+    pub(super) fn probe(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+        let (own, pace, view) = (self.own.id, self.pace(), self.view_digest());
+        let mut sequence = self.calm.sequence;
+        // Ids are far away in memory, so only those of edges that may be due are looked up.
+        let mut look = |id: &dyn Fn() -> MemberId, edge: &mut Edge| {
+            if !edge.connected || edge.pulse.next_ping > now + pace.soon {
+                return;
+            }
+            let to = id();
+            if let Some(heard_you) = edge.pulse.asks(now, own < to, &pace) {
+                sequence = sequence.wrapping_add(1);
+                out.push(MembershipOutput::Send { to, probe: Probe::Ping { sequence, heard_you, view } });
+            }
+        };
+        for (at, edge) in self.edges.iter_mut() {
+            look(&|| self.members.id(at), edge);
+        }
+        for (member, outsider) in &mut self.outsiders {
+            look(&|| *member, &mut outsider.edge);
+        }
+        self.calm.sequence = sequence;
+    }
+
+    pub(super) fn probed(
+        &mut self,
+        now: BootTime,
+        from: MemberId,
+        probe: Probe,
+        out: &mut Vec<MembershipOutput>,
+    ) {
+        let view = self.view_digest();
+        let (alive, theirs) = match probe {
+            Probe::Ping { sequence, heard_you, view: theirs } => {
+                out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence, view } });
+                // A ping of one that does not hear us proves only half of a link.
+                (heard_you, theirs)
+            }
+            Probe::Pong { view: theirs, .. } => (true, theirs),
+            // They measure a way, and carry no view.
+            Probe::Echo { .. } | Probe::Echoed { .. } => return,
+        };
+        // Outsiders believe something of others.
+        let differs = theirs != view && !self.outsiders.contains_key(&from);
+        let edge = if alive { self.heard(now, from, out) } else { self.edge_mut(from, now) };
+        let Some(edge) = edge else { return };
+        if differs {
+            edge.differs.get_or_insert(now);
+        } else {
+            (edge.differs, edge.swaps) = (None, 0);
+        }
+    }
+
+    /// A sign of life over a connection, which is returned.
+    pub(super) fn heard(
+        &mut self,
+        now: BootTime,
+        from: MemberId,
+        out: &mut Vec<MembershipOutput>,
+    ) -> Option<&mut Edge> {
+        if let Some(outsider) = self.outsiders.get_mut(&from)
+            && outsider.liveness != Liveness::Alive
+        {
+            outsider.liveness = Liveness::Alive;
+            let member = outsider.identity.clone();
+            out.push(MembershipOutput::Changed { member, liveness: Liveness::Alive });
+        }
+        if self.cut_off.is_some() && self.edge_mut(from, now).is_some() {
+            self.cut_off = None;
+            out.push(MembershipOutput::CutOff(false));
+        }
+        let (ours, pace) = (self.own.id < from, self.pace());
+        // Who is at the other end is found first, because what follows needs more than the edge.
+        let at = self.peer(from);
+        let edge = match at {
+            Some(at) => self.edges.get_mut(at, now),
+            None => &mut self.outsiders.get_mut(&from)?.edge,
+        };
+        edge.outlived = None;
+        edge.pulse.beats(now, ours, &pace, &mut self.calm.rng);
+        Some(edge)
+    }
+
+    /// Whoever hears nobody is more likely cut off than a witness of a massacre.
+    pub(super) fn judge_isolation(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+        if self.cut_off.is_some() {
+            return;
+        }
+        let window = self.window();
+        let all_edges = || {
+            let peers = self.edges.iter().map(|(at, edge)| (Some(at), edge));
+            let outsiders = self.outsiders.values().filter(|outsider| counts_as_living(outsider.liveness));
+            let all = peers.chain(outsiders.map(|outsider| (None, &outsider.edge)));
+            all.filter(|(_, edge)| edge.connected || edge.pulse.awaiting.is_some())
+        };
+        // Mostly none is, and nothing else has to be looked at.
+        if !all_edges().any(|(_, edge)| edge.is_silent(now, window)) {
+            return;
+        }
+        let (mut edges, mut silent) = (0, 0);
+        for (_, edge) in all_edges().filter(|(at, _)| at.is_none_or(|at| self.members.lives(at))) {
+            edges += 1;
+            silent += u32::from(edge.is_silent(now, window));
+        }
+        // With one edge alone it cannot be told who is cut off; the other is believed dead then.
+        if edges >= 2 && silent == edges {
+            self.cut_off = Some(now);
+            out.push(MembershipOutput::CutOff(true));
+        }
+    }
+
+    /// Outsiders have no other observers here: what this member sees is what it believes.
+    pub(super) fn judge_outsiders(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+        if self.cut_off.is_some() {
+            return;
+        }
+        let window = self.window();
+        let dead = Micros(window.0 + self.config.grace.0);
+        for outsider in self.outsiders.values_mut() {
+            let verdict = match outsider.liveness {
+                Liveness::Alive if outsider.edge.is_silent(now, window) => Liveness::Suspect,
+                Liveness::Suspect if outsider.edge.is_silent(now, dead) => Liveness::Dead,
+                _ => continue,
+            };
+            outsider.liveness = verdict;
+            let member = outsider.identity.clone();
+            out.push(MembershipOutput::Changed { member, liveness: verdict });
+        }
+    }
+}

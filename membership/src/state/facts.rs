@@ -1,0 +1,138 @@
+//! What a member tells, by kind.
+
+use codeco_protocol::gossip;
+use codeco_protocol::gossip::Fact;
+
+use super::View;
+
+impl View {
+    /// The member about itself.
+    #[must_use]
+    pub fn member(&self) -> Option<&gossip::MemberFact> {
+        match self.fact("member") {
+            Some(Fact::Member(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// Whether it says that members of other clusters cannot dial it.
+    #[must_use]
+    pub fn dials_out_only(&self) -> bool {
+        matches!(self.fact("dialable"), Some(Fact::Dialable(false)))
+    }
+
+    /// Its cluster, if it is the lead.
+    #[must_use]
+    pub fn cluster(&self) -> Option<&gossip::ClusterFact> {
+        match self.fact("cluster") {
+            Some(Fact::Cluster(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// Its certificate.
+    #[must_use]
+    pub fn certificate(&self) -> Option<&gossip::CertificateFact> {
+        match self.fact("certificate") {
+            Some(Fact::Certificate(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// The brake of its cluster, if it is the lead and the brake is engaged.
+    #[must_use]
+    pub fn brake(&self) -> Option<&gossip::BrakeFact> {
+        match self.fact("brake") {
+            Some(Fact::Brake(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// Who votes in its cluster, if it is the lead.
+    #[must_use]
+    pub fn electorate(&self) -> Option<&gossip::ElectorateFact> {
+        match self.fact("electorate") {
+            Some(Fact::Electorate(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// The host it runs on.
+    #[must_use]
+    pub fn host(&self) -> Option<&gossip::HostFact> {
+        match self.fact("host") {
+            Some(Fact::Host(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// Its load, if it is a node.
+    #[must_use]
+    pub fn load(&self) -> Option<&gossip::LoadFact> {
+        match self.fact("load") {
+            Some(Fact::Load(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// Its model, if it is a hub.
+    #[must_use]
+    pub fn model(&self) -> Option<&gossip::ModelFact> {
+        match self.fact("model") {
+            Some(Fact::Model(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// The gate of its cluster, if it is the lead.
+    #[must_use]
+    pub fn gate(&self) -> Option<&gossip::GateFact> {
+        match self.fact("gate") {
+            Some(Fact::Gate(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// The replicas it holds.
+    pub fn replicas(&self) -> impl Iterator<Item = &gossip::ReplicaFact> {
+        self.facts().filter_map(|(_, fact)| match fact {
+            Fact::Replica(replica) => Some(&**replica),
+            _ => None,
+        })
+    }
+
+    /// Its energy, if it is a node.
+    #[must_use]
+    pub fn energy(&self) -> Option<&gossip::EnergyFact> {
+        match self.fact("energy") {
+            Some(Fact::Energy(fact)) => Some(fact),
+            _ => None,
+        }
+    }
+
+    /// Applications the member speaks for, or keeps copies of.
+    pub fn apps(&self) -> impl Iterator<Item = &gossip::AppFact> {
+        self.facts().filter_map(|(_, fact)| match fact {
+            Fact::App(app) => Some(&**app),
+            _ => None,
+        })
+    }
+
+    /// API tokens the member has given out; `None` if it says nothing of any. Only a hub's count.
+    #[must_use]
+    pub fn api_tokens(&self) -> Option<&[gossip::ApiTokenFact]> {
+        match self.fact("api-tokens") {
+            Some(Fact::ApiTokens(tokens)) if self.identity.is_hub() => Some(tokens),
+            _ => None,
+        }
+    }
+
+    /// Where the member answers people.
+    #[must_use]
+    pub fn api(&self) -> Option<std::net::SocketAddr> {
+        match self.fact("api") {
+            Some(Fact::Api(address)) => Some(*address),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Deltas, signatures, and what becomes of them on the way.
+
+use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
+use codeco_protocol::ids::{ClusterName, NodeName, Role};
+use codeco_protocol::resources::Resources;
+use codeco_protocol::token::Term;
+
+use super::*;
+
+fn fact(mandates: u32) -> Fact {
+    Fact::Cluster(Box::new(codeco_protocol::gossip::ClusterFact {
+        cluster: ClusterName::new("c").unwrap(),
+        lead: NodeName::new("n").unwrap(),
+        term: Term::default(),
+        ready: true,
+        nodes_ready: 0,
+        nodes: 0,
+        nodes_lost: vec![],
+        capacity: Resources::default(),
+        free: Resources::default(),
+        mandates,
+        labels: vec![],
+        traits: Default::default(),
+    }))
+}
+
+fn owner() -> Identity {
+    Identity { role: Role::Hub, id: MemberId(1) }
+}
+
+/// A receiver that applies everything until it has caught up.
+fn catch_up(own: &OwnState, views: &mut Views, mut have: u64) -> u64 {
+    loop {
+        let delta = own.delta(have);
+        have = delta.to;
+        views.apply(BootTime(1), &owner(), delta).unwrap();
+        if have == own.version() {
+            return have;
+        }
+    }
+}
+
+#[test]
+fn state_spread_by_deltas_equals_state_spread_whole() {
+    let mut rng = fastrand::Rng::with_seed(7);
+    let mut own = OwnState::new(1);
+    let (mut by_deltas, mut have) = (Views::default(), 0);
+    for step in 0..3_000_u32 {
+        let key = format!("k{}", rng.u32(..400));
+        if rng.bool() {
+            own.set(&key, fact(step));
+        } else {
+            own.remove(&key);
+        }
+        if rng.u32(..500) == 0 {
+            have = catch_up(&own, &mut by_deltas, have);
+        }
+    }
+    catch_up(&own, &mut by_deltas, have);
+    let mut whole = Views::default();
+    catch_up(&own, &mut whole, 0);
+    let facts = |views: &Views| {
+        let view = views.get(MemberId(1)).unwrap().clone();
+        view.facts().map(|(key, fact)| (key.to_owned(), fact.clone())).collect::<BTreeMap<_, _>>()
+    };
+    assert_eq!(facts(&by_deltas), facts(&whole));
+}
+
+#[test]
+fn state_delta_with_a_gap_or_of_an_earlier_life_changes_nothing() {
+    let mut views = Views::default();
+    let mut own = OwnState::new(2);
+    own.set("a", fact(1));
+    catch_up(&own, &mut views, 0);
+    let before = views.clone();
+    let late = Delta { incarnation: 2, from: 9, to: 10, facts: vec![] };
+    assert!(matches!(views.apply(BootTime(2), &owner(), late), Err(StateError::Gap { .. })));
+    let old = Delta { incarnation: 1, from: 0, to: 1, facts: vec![] };
+    assert!(matches!(views.apply(BootTime(2), &owner(), old), Err(StateError::Old { .. })));
+    assert_eq!(views, before);
+}
+
+fn verify_with(sealed: &SealedDelta, domain: &str, key: &[u8]) -> Result<(), SealError> {
+    verify(sealed, domain, &|text, signature| {
+        UnparsedPublicKey::new(&ED25519, key).verify(text, signature).is_ok()
+    })
+}
+
+fn signed_state() -> (OwnState, Vec<u8>) {
+    let key = Ed25519KeyPair::generate().unwrap();
+    let public = key.public_key().as_ref().to_vec();
+    let signer = Signer {
+        domain: "d".to_owned(),
+        owner: owner(),
+        sign: std::sync::Arc::new(move |text| Some(key.sign(text).as_ref().to_vec())),
+    };
+    (OwnState::signed(1, signer), public)
+}
+
+/// Whatever is passed on, in whatever pieces and order: it is the owner's, and complete in the end.
+#[test]
+fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
+    for seed in 0..10 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let (mut own, key) = signed_state();
+        let mut views = [Views::default(), Views::default()];
+        for step in 0..300_u32 {
+            let name = format!("k{}", rng.u32(..40));
+            if rng.u32(..3) > 0 {
+                own.set(&name, fact(step));
+            } else {
+                own.remove(&name);
+            }
+            let to = rng.usize(..2);
+            let have = views[to].get(MemberId(1)).map(|v| v.mark().version).unwrap_or_default();
+            let from = have.saturating_sub(rng.u64(..3));
+            let sealed = match rng.usize(..3) {
+                0 => own.sealed(from, &[]),
+                other => views[other - 1].get(MemberId(1)).and_then(|view| view.sealed(from)),
+            };
+            let Some(sealed) = sealed.filter(|sealed| !sealed.delta.facts.is_empty()) else { continue };
+            verify_with(&sealed, "d", &key).unwrap();
+            // Of what is behind already nothing is taken.
+            match views[to].apply_sealed(BootTime(1), sealed, false) {
+                Ok(()) | Err(StateError::Gap { .. }) => {}
+                Err(error) => panic!("seed {seed}: {error}"),
+            }
+        }
+        for views in &mut views {
+            loop {
+                let have = views.get(MemberId(1)).map(|v| v.mark().version).unwrap_or_default();
+                if have == own.version() {
+                    break;
+                }
+                views.apply_sealed(BootTime(1), own.sealed(have, &[]).unwrap(), false).unwrap();
+            }
+            let view = views.get(MemberId(1)).unwrap();
+            assert_eq!(view.map.facts, own.map.facts, "seed {seed}");
+            assert_eq!(view.map.sum, own.map.sum);
+            assert!(view.map.seals.len() <= view.map.facts.len() + view.map.removals.len());
+            assert_eq!(view.fresh_at, BootTime(0), "receipt is not freshness");
+        }
+    }
+}
+
+#[test]
+fn state_changed_left_out_or_claimed_beyond_what_is_signed_is_refused_and_changes_nothing() {
+    let (mut own, key) = signed_state();
+    for n in 0..5 {
+        own.set(&format!("k{n}"), fact(n));
+    }
+    own.remove("k0");
+    let good = own.sealed(0, &[]).unwrap();
+    verify_with(&good, "d", &key).unwrap();
+    let forge = |change: fn(&mut SealedDelta)| {
+        let mut sealed = good.clone();
+        change(&mut sealed);
+        sealed
+    };
+    for forged in [
+        forge(|s| s.delta.facts[0].2 = Some(Arc::new(fact(99)))),
+        forge(|s| s.delta.facts[0].0.push('x')),
+        forge(|s| s.delta.incarnation += 1),
+        forge(|s| s.owner.id = MemberId(2)),
+        forge(|s| s.seals[1].sum += 1),
+        forge(|s| s.seals[1].signature[0] ^= 1),
+        forge(|s| s.seals.clear()),
+        forge(|s| s.delta.to += 1_000),
+        forge(|s| s.delta.facts.swap(0, 1)),
+    ] {
+        assert!(verify_with(&forged, "d", &key).is_err(), "{forged:?}");
+    }
+    assert!(verify_with(&good, "other", &key).is_err(), "of another trust domain");
+
+    let mut views = Views::default();
+    let mut holed = good.clone();
+    holed.delta.facts.remove(1);
+    holed.seals.remove(1);
+    verify_with(&holed, "d", &key).unwrap();
+    let told = views.apply_sealed(BootTime(2), holed, false);
+    assert!(matches!(told, Err(StateError::Incomplete { .. })), "{told:?}");
+    assert!(views.get(MemberId(1)).is_none());
+    views.apply_sealed(BootTime(2), good, false).unwrap();
+    let facts = views.get(MemberId(1)).unwrap().facts().count();
+    assert_eq!(facts, 4);
+}
+
+#[test]
+fn state_at_the_last_version_there_can_be_is_passed_on_like_any_other() {
+    let mut views = Views::default();
+    let to = u64::MAX;
+    for (from, key, version) in [(0, "a", 1), (1, "b", to)] {
+        let delta = Delta { incarnation: 1, from, to: version, facts: vec![(key.to_owned(), version, None)] };
+        views.apply(BootTime(1), &owner(), delta).unwrap();
+    }
+    let view = views.get(MemberId(1)).unwrap();
+    assert_eq!((view.delta(to).from, view.delta(to).to), (to, to), "who knows it all lacks nothing");
+}
+
+#[test]
+fn state_of_an_earlier_life_is_never_fresh() {
+    let (mut own, _) = signed_state();
+    own.set("a", fact(1));
+    let mut views = Views::default();
+    views.apply_sealed(BootTime(5), own.sealed(0, &[]).unwrap(), false).unwrap();
+    views.refresh_life(BootTime(7), MemberId(1), 2);
+    assert_eq!(views.get(MemberId(1)).unwrap().fresh_at, BootTime(0));
+    views.refresh_life(BootTime(8), MemberId(1), 1);
+    assert_eq!(views.get(MemberId(1)).unwrap().fresh_at, BootTime(8));
+}
+
+/// Three receivers that pass on what they hear, in any order and with repeats, end up equal.
+#[test]
+fn state_passed_on_in_any_order_ends_up_the_same() {
+    for seed in 0..50 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut own = OwnState::new(1);
+        let mut views = [Views::default(), Views::default(), Views::default()];
+        for step in 0..400_u32 {
+            let key = format!("k{}", rng.u32(..20));
+            if rng.bool() {
+                own.set(&key, fact(step));
+            } else {
+                own.remove(&key);
+            }
+            let to = rng.usize(..3);
+            let have = views[to].get(MemberId(1)).map(|v| v.mark().version).unwrap_or_default();
+            let from = have.saturating_sub(rng.u64(..3));
+            let source = rng.usize(..4);
+            let delta = match source {
+                3 => own.delta(from),
+                other => match views[other].get(MemberId(1)) {
+                    Some(view) => view.delta(from),
+                    None => continue,
+                },
+            };
+            // A gap or an old word is refused, and changes nothing.
+            let _ = views[to].apply(BootTime(1), &owner(), delta);
+        }
+        for view in &mut views {
+            let have = view.get(MemberId(1)).map(|v| v.mark().version).unwrap_or_default();
+            catch_up(&own, view, have);
+        }
+        let facts = |views: &Views| {
+            let view = views.get(MemberId(1)).unwrap().clone();
+            view.facts().map(|(key, fact)| (key.to_owned(), fact.clone())).collect::<BTreeMap<_, _>>()
+        };
+        assert_eq!(facts(&views[0]), facts(&views[1]), "seed {seed}");
+        assert_eq!(facts(&views[0]), facts(&views[2]), "seed {seed}");
+    }
+}

@@ -1,0 +1,96 @@
+//! Conversion of a validated manifest into the specification that a home stores and places.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::api::{
+    self, CodecoApp, ComplianceClass, FailureTolerance, QosClass, ResolvedApp, SecurityClass, Spread,
+};
+use codeco_protocol::demands::{Apart, Demands, Level, Priority, SpreadLimits};
+use codeco_protocol::ids::AppUid;
+use codeco_protocol::messages::{AppContext, Profile};
+
+use crate::home::{AppSpec, ServiceSpec};
+
+/// The application as the home keeps it.
+#[must_use]
+pub fn app_spec(resolved: ResolvedApp, app: &CodecoApp, uid: AppUid) -> AppSpec {
+    let pairs = |map: BTreeMap<String, String>| map.into_iter().collect::<Vec<_>>();
+    let demands = demands_of(&resolved);
+    AppSpec {
+        context: AppContext {
+            uid,
+            namespace: resolved.namespace,
+            name: resolved.name,
+            profile: profile_on_wire(resolved.profile),
+            channels: resolved.channels,
+            demands,
+        },
+        services: resolved
+            .services
+            .into_iter()
+            .map(|service| ServiceSpec {
+                name: service.name,
+                replicas: service.replicas,
+                spec: service.workload,
+                node_selector: pairs(service.node_selector),
+                cluster_selector: pairs(service.cluster_selector),
+                max_unavailable: service.max_unavailable,
+                on_reconnect: service.on_reconnect,
+                spread: limits_of(service.spread),
+                regions: service.regions,
+            })
+            .collect(),
+        manifest_json: serde_json::to_string(app).unwrap_or_default(),
+    }
+}
+
+/// What an application demands of all its places.
+#[must_use]
+pub fn demands_of(resolved: &ResolvedApp) -> Demands {
+    Demands {
+        priority: match resolved.qos {
+            QosClass::Gold => Priority::Gold,
+            QosClass::Silver => Priority::Silver,
+            QosClass::BestEffort => Priority::BestEffort,
+        },
+        security: match resolved.security {
+            SecurityClass::High => Level::High,
+            SecurityClass::Good => Level::Good,
+            SecurityClass::Medium => Level::Medium,
+            SecurityClass::Low => Level::Low,
+            SecurityClass::None => Level::None,
+        },
+        compliance: match resolved.compliance {
+            ComplianceClass::High => Level::High,
+            ComplianceClass::Medium => Level::Medium,
+            ComplianceClass::Low => Level::Low,
+        },
+        apart: match resolved.failure_tolerance {
+            FailureTolerance::High => Apart::Clusters,
+            FailureTolerance::Medium => Apart::Nodes,
+            FailureTolerance::Low => Apart::Profile,
+        },
+        energy_limit_percent: resolved.energy_limit_percent,
+        copies: resolved.services.iter().map(|s| (s.name.clone(), s.replicas)).collect(),
+        adopt_after: resolved.adopt_after,
+    }
+}
+
+fn limits_of(spread: Spread) -> SpreadLimits {
+    SpreadLimits {
+        per_node: spread.max_per_node,
+        per_cluster: spread.max_per_cluster,
+        per_zone: spread.max_per_zone,
+    }
+}
+
+/// The profile as machines pass it on.
+fn profile_on_wire(profile: api::Profile) -> Profile {
+    match profile {
+        api::Profile::Greenness => Profile::Greenness,
+        api::Profile::Resilience => Profile::Resilience,
+        api::Profile::Latency => Profile::Latency,
+        api::Profile::Cost => Profile::Cost,
+        api::Profile::Balanced => Profile::Balanced,
+    }
+}

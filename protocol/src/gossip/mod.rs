@@ -1,0 +1,23 @@
+//! Gossip on the wire: the facts that members publish, signed deltas of them, probes and rumors.
+//!
+//! The protocols that exchange these messages are in `codeco-membership`.
+
+mod delta;
+mod energy;
+mod facts;
+mod homes;
+mod learning;
+mod message;
+
+pub use delta::{Delta, Mark, Seal, SealedDelta};
+pub use energy::{APPS_METERED_MAX, AppEnergy, EnergyFact, EnergySource};
+pub use facts::{
+    BrakeFact, CertificateFact, ClusterFact, ElectorateFact, Fact, HOST_ITEMS_MAX, HostFact, MemberFact,
+    ReplicaFact, ReplicaState, VoterFact,
+};
+pub use homes::{ApiTokenFact, AppFact};
+pub use learning::{
+    ARTEFACT_MAX, GateFact, GateState, HORIZON, LearningError, LoadFact, LoadSeries, LossPpm, ModelFact,
+    WHOLE, WINDOW, Weights,
+};
+pub use message::{GossipMessage, Hint, LIST_MAX, Life, NOWHERE, Probe, Rumor};

@@ -1,0 +1,194 @@
+//! What a journal's file holds, as bytes, without the file: what is written, and what is made of it after a crash.
+//!
+//! Apart from the file, so that simulated disks are judged by the same code as real ones.
+
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::wire;
+use crate::wire::{ENVELOPE_LEN, WireError, WireMessage};
+
+const MAGIC: &[u8; 8] = b"CODECOJ\0";
+/// Format this version writes. It reads this one and the one before.
+pub const FORMAT: u16 = 1;
+const FORMAT_OLDEST_READ: u16 = 1;
+const WRITER_LEN: usize = 22;
+/// Length of the header, in bytes.
+pub const HEADER_LEN: usize = 8 + 2 + WRITER_LEN;
+/// Longest batch, in bytes.
+const BATCH_LEN_MAX: usize = 16 << 20;
+
+/// Why a journal could not be opened, read or written.
+#[derive(Debug, thiserror::Error)]
+pub enum JournalError {
+    /// The file system refused. After a failed write the journal takes no more records: what is on disk is unknown
+    /// until it is opened again.
+    #[error("journal {path}: cannot {action}: {source}")]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// What was tried.
+        action: &'static str,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// Not a journal, or of a version this one cannot read. The file was left untouched.
+    #[error(
+        "journal {path}: found {found}, expected a CODECO journal of format {FORMAT_OLDEST_READ} to {FORMAT}; \
+         it was left untouched"
+    )]
+    Format {
+        /// The file.
+        path: PathBuf,
+        /// What its header says.
+        found: String,
+    },
+    /// A record does not check. The file was left untouched.
+    #[error(
+        "journal {path}: corrupt at byte {at}: {detail}; it was left untouched. Restore the file, or move it away \
+         to start a new life of this member without its promises"
+    )]
+    Corrupt {
+        /// The file.
+        path: PathBuf,
+        /// Where.
+        at: u64,
+        /// What does not check.
+        detail: String,
+    },
+    /// A record is too long. Nothing was written.
+    #[error("journal {path}: {source}; nothing was written")]
+    Record {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        source: WireError,
+    },
+    /// An earlier write failed. Nothing was written.
+    #[error("journal {path}: an earlier write failed; restart the process to read what is on disk")]
+    Broken {
+        /// The file.
+        path: PathBuf,
+    },
+}
+
+/// The beginning of a file; `writer` is noted in it.
+#[must_use]
+pub fn header(writer: &str) -> [u8; HEADER_LEN] {
+    let mut bytes = [0_u8; HEADER_LEN];
+    bytes[..8].copy_from_slice(MAGIC);
+    bytes[8..10].copy_from_slice(&FORMAT.to_le_bytes());
+    let writer = writer.as_bytes();
+    let len = writer.len().min(WRITER_LEN);
+    bytes[10..10 + len].copy_from_slice(&writer[..len]);
+    bytes
+}
+
+/// A batch of records: {length, CRC-32, frames}.
+///
+/// # Errors
+/// [`WireError`] if a record, or all of them together, are too long.
+pub fn batch<R: WireMessage>(records: &[R]) -> Result<Vec<u8>, WireError> {
+    let mut payload = Vec::new();
+    for record in records {
+        payload.extend(wire::encode(record)?);
+    }
+    let len = u32::try_from(payload.len()).ok().filter(|_| payload.len() <= BATCH_LEN_MAX);
+    let Some(len) = len else {
+        return Err(WireError::TooLong { kind: R::KIND, len: payload.len(), max: BATCH_LEN_MAX });
+    };
+    let mut batch = Vec::with_capacity(8 + payload.len());
+    batch.extend_from_slice(&len.to_le_bytes());
+    batch.extend_from_slice(&crc32(&payload).to_le_bytes());
+    batch.extend_from_slice(&payload);
+    Ok(batch)
+}
+
+/// Whether a file is empty, or was torn while its header was written: it may have grown before its content reached the
+/// disk, and then ends in zeros.
+fn was_never_written(bytes: &[u8]) -> bool {
+    let known = bytes.len().min(8);
+    let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    (bytes.len() < HEADER_LEN && bytes[..known] == MAGIC[..known])
+        || (bytes.len() == HEADER_LEN && end < MAGIC.len() && bytes[..end] == MAGIC[..end])
+}
+
+fn check_header(path: &Path, bytes: &[u8]) -> Result<(), JournalError> {
+    let format = |found| JournalError::Format { path: path.to_owned(), found };
+    if bytes.len() < HEADER_LEN || &bytes[..8] != MAGIC {
+        return Err(format("another kind of file".into()));
+    }
+    let version = u16::from_le_bytes([bytes[8], bytes[9]]);
+    if !(FORMAT_OLDEST_READ..=FORMAT).contains(&version) {
+        return Err(format(format!("format {version}")));
+    }
+    Ok(())
+}
+
+/// The checksum of a batch.
+#[must_use]
+pub fn crc32(payload: &[u8]) -> u32 {
+    crc32fast::hash(payload)
+}
+
+/// Reads a whole journal, whose last batch may be torn; returns the records and the length of what checks: 0 if nothing
+/// was ever written, so that not even the header is whole. `path` is named in errors.
+///
+/// # Errors
+/// [`JournalError::Format`] and [`JournalError::Corrupt`]: what no crash leaves behind.
+pub fn read<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), JournalError> {
+    if was_never_written(bytes) {
+        return Ok((Vec::new(), 0));
+    }
+    check_header(path, bytes)?;
+    read_batches(path, bytes)
+}
+
+/// Reads all batches; returns the records and the length of what checks.
+fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), JournalError> {
+    let mut records = Vec::new();
+    let mut at = HEADER_LEN;
+    while at < bytes.len() {
+        let corrupt = |detail: String| JournalError::Corrupt { path: path.to_owned(), at: at as u64, detail };
+        let rest = &bytes[at..];
+        let Some((head, body)) = rest.split_at_checked(8) else { break };
+        let word =
+            |from: usize| u32::from_le_bytes([head[from], head[from + 1], head[from + 2], head[from + 3]]);
+        let len = word(0) as usize;
+        if len == 0 && rest.iter().all(|byte| *byte == 0) {
+            // The file grew, but its content never reached the disk.
+            break;
+        }
+        if len > BATCH_LEN_MAX || len == 0 {
+            return Err(corrupt(format!("a batch of {len} bytes")));
+        }
+        let Some(payload) = body.get(..len) else { break };
+        if crc32(payload) != word(4) {
+            // Torn: nothing follows, or zeros do, because the length itself is torn.
+            if body[len..].iter().all(|byte| *byte == 0) {
+                break;
+            }
+            return Err(corrupt("a checksum does not match, and further records follow".into()));
+        }
+        read_frames(payload, &mut records).map_err(|e| corrupt(e.to_string()))?;
+        at += 8 + len;
+    }
+    Ok((records, at as u64))
+}
+
+fn read_frames<R: WireMessage>(mut payload: &[u8], records: &mut Vec<R>) -> Result<(), WireError> {
+    while !payload.is_empty() {
+        let cut = WireError::Truncated { found: payload.len(), expected: ENVELOPE_LEN };
+        let Some(envelope) = payload.get(..ENVELOPE_LEN) else { return Err(cut) };
+        let len = u32::from_le_bytes([envelope[4], envelope[5], envelope[6], envelope[7]]) as usize;
+        let end = ENVELOPE_LEN.saturating_add(len);
+        let Some(frame) = payload.get(..end) else {
+            return Err(WireError::Truncated { found: payload.len(), expected: end });
+        };
+        records.push(wire::decode(frame)?);
+        payload = &payload[end..];
+    }
+    Ok(())
+}

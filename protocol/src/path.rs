@@ -1,0 +1,20 @@
+//! Counters of a network path: the transport reads them from QUIC, and link estimates are made of them.
+
+use std::time::Duration;
+
+/// What the transport has counted on the path of a connection, since its beginning.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PathSample {
+    /// Which connection: the counts of another one begin anew.
+    pub connection: usize,
+    /// Smoothed round trip (RFC 9002 §5.3).
+    pub smoothed: Duration,
+    /// ACK frames received.
+    pub acks: u64,
+    /// Packets sent.
+    pub sent: u64,
+    /// Packets lost, as far as is known.
+    pub lost: u64,
+    /// Largest UDP payload the path is known to carry, in bytes.
+    pub mtu: u16,
+}

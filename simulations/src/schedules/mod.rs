@@ -1,0 +1,27 @@
+//! Deterministic simulation of CODECO's cores: a home, leads and nodes in one thread, in virtual time, from one seed.
+//!
+//! [`run`] plays one schedule: users apply, change, scale and delete applications while processes crash at every
+//! point of their outputs, machines reboot, disks are lost, and the network loses, repeats, delays and cuts. The
+//! invariants are checked at every step. Then the faults stop, and everything must converge.
+
+mod apps;
+mod carry;
+mod chores;
+mod counts;
+mod faults;
+mod hosts;
+mod liveness;
+mod moves;
+mod network;
+mod oracle;
+mod peer;
+mod queue;
+mod recovery;
+mod schedule;
+mod seeds;
+mod world;
+
+pub use chores::Chore;
+pub use counts::Counts;
+pub use schedule::{Failure, Outcome, run};
+pub use seeds::{Batch, run_seeds};

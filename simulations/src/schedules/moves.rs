@@ -1,0 +1,88 @@
+//! Whoever plans moves: the search for what runs on drained nodes, and somebody who has not thought about it at all.
+
+use codeco_placement::election::elector::ElectorInput;
+use codeco_placement::lead::{Lead, LeadNote, LeadOutput, Preemption, Transfer, TransferError};
+use codeco_placement::rebalance::evacuate;
+use codeco_protocol::demands::Priority;
+use codeco_protocol::units::BootTime;
+
+use crate::engine::invariant::Violation;
+use crate::schedules::world::World;
+
+/// Most moves of a plan.
+const MOST: usize = 4;
+
+impl World {
+    /// A lead that waits for a plan gets one.
+    pub(crate) fn plan_for_drained_nodes(&mut self, node: usize) -> Result<(), Violation> {
+        let now = self.read_clock(node);
+        let lead = self.electors[node].elector.as_ref().filter(|elector| elector.leads(now));
+        if !lead.is_some_and(|elector| elector.lead().asks_for_plan(now)) {
+            return Ok(());
+        }
+        self.command(node, |lead, now, _| {
+            let steps = evacuate(&lead.survey(now)).unwrap_or_else(|refused| unreachable!("{refused}"));
+            let transfers = steps.iter().map(|step| (step.replica.clone(), step.token, step.to.0));
+            let transfers =
+                transfers.map(|(replica, token, to)| Transfer { replica, token, to, gain: None }).collect();
+            lead.evacuate(now, transfers)
+        })
+    }
+
+    /// Replicas are to go anywhere, or to give way to nobody: what is not possible must not happen.
+    pub(crate) fn plan_anything(&mut self) -> Result<(), Violation> {
+        let cluster = self.rng.usize(0..self.clusters.len());
+        let Some((node, _)) = self.lead_of(cluster) else { return Ok(()) };
+        let mut rng = self.rng.fork();
+        let mut preempted = Vec::new();
+        self.command(node, |lead, now, out| {
+            let survey = lead.survey(now);
+            let mut transfers = Vec::new();
+            while !survey.running.is_empty() && transfers.len() < MOST {
+                let running = &survey.running[rng.usize(0..survey.running.len())];
+                let to = survey.places[rng.usize(0..survey.places.len())].id;
+                transfers.push(Transfer {
+                    replica: running.replica.clone(),
+                    token: running.token,
+                    to,
+                    gain: Some(0.0),
+                });
+            }
+            if rng.bool() {
+                return lead.transfer(now, transfers);
+            }
+            let of = |Transfer { replica, token, .. }| Preemption {
+                replica,
+                token,
+                in_favour_of: String::new(),
+                class: Priority::Gold,
+            };
+            preempted.extend(transfers.into_iter().map(of));
+            lead.preempt(now, &preempted, out);
+            let is_told = |copy: &Preemption| {
+                out.iter().any(|output| {
+                    matches!(output, LeadOutput::Note(LeadNote::Preempted(replica, ..)) if *replica == copy.replica)
+                })
+            };
+            preempted.retain(is_told);
+            Ok(())
+        })?;
+        self.oracle.preempted.extend(preempted.into_iter().map(|copy| (copy.replica, copy.token)));
+        Ok(())
+    }
+
+    fn command(
+        &mut self,
+        node: usize,
+        command: impl FnOnce(&mut Lead, BootTime, &mut Vec<LeadOutput>) -> Result<(), TransferError>,
+    ) -> Result<(), Violation> {
+        let now = self.read_clock(node);
+        let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
+        let mut out = Vec::new();
+        let told = elector.command(now, &mut out, command);
+        self.counts.plans += u64::from(told == Some(Ok(())));
+        self.log.line(self.now, format_args!("a plan of moves for the lead at node {node}: {told:?}"));
+        self.carry_elector(node, out)?;
+        self.feed_elector(node, ElectorInput::Tick)
+    }
+}

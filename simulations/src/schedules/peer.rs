@@ -1,0 +1,142 @@
+//! A second home beside the first: it keeps copies, and may be given applications of the same names. It never fails itself.
+
+use codeco_placement::home::{Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, Others};
+use codeco_protocol::ids::{AppUid, MemberId};
+use codeco_protocol::token::ORIGIN;
+use codeco_protocol::units::WallTime;
+
+use crate::engine::invariant::Violation;
+use crate::schedules::chores::Chore;
+use crate::schedules::hosts::member;
+use crate::schedules::world::World;
+
+/// Span for which two homes of one name do not hear each other.
+const DEAF_FOR: u64 = 5_000_000;
+/// Longest delay of a site after a restore: beyond the home's wait for keepers, within its roll call.
+const LATE_BY_MAX: u64 = 20_000_000;
+
+#[derive(Debug)]
+pub(crate) struct Peer {
+    pub(crate) id: MemberId,
+    pub(crate) home: Home,
+    deaf_until: u64,
+    /// Applications and generations that the first home had before it went back.
+    accepted: Option<Vec<(AppUid, u64)>>,
+}
+
+fn accepted_by(home: &Home) -> Vec<(AppUid, u64)> {
+    home.apps().map(|(uid, app)| (uid, app.generation)).collect()
+}
+
+/// A home as gossip tells of it.
+fn heard_of(id: MemberId, home: &Home) -> Others {
+    let claims = home.apps().map(|(uid, app)| {
+        let (namespace, name) = (app.spec.context.namespace.clone(), app.spec.context.name.clone());
+        Claim { namespace, name, uid, epoch: app.epoch, deleting: app.deleting }
+    });
+    let keep = home.copies().map(|(uid, copy)| (uid, vec![(id, copy.epoch)])).collect();
+    Others { alive: [id].into(), keep, claims: claims.collect(), ..Others::default() }
+}
+
+impl World {
+    /// The wall clock of all machines: some day after the origin of epochs.
+    pub(crate) fn wall(&self) -> WallTime {
+        WallTime(ORIGIN.0 + 100_000_000 + self.now / 1_000)
+    }
+
+    pub(crate) fn start_peer(&mut self) {
+        let id = member(2);
+        self.machines.insert(id, self.home_machine());
+        let home = Home::recover(HomeConfig::new(id, self.rng.u64(..)), &[]);
+        self.peer = Some(Peer { id, home, deaf_until: 0, accepted: None });
+    }
+
+    pub(crate) fn feed_peer(&mut self, input: HomeInput) {
+        let (now, mut out) = (self.read_clock(self.home_machine()), Vec::new());
+        let Some(Peer { id, home, .. }) = &mut self.peer else { return };
+        let id = *id;
+        home.handle(now, input, &mut out);
+        self.carry_peer(id, out);
+    }
+
+    fn carry_peer(&mut self, id: MemberId, out: Vec<HomeOutput>) {
+        for output in out {
+            match output {
+                HomeOutput::Journal(record) => self.oracle.home_wrote(&record),
+                HomeOutput::Send { to, message } => self.send_as(id, self.home_machine(), to, &message),
+                HomeOutput::Note(note) => self.log.line(self.now, format_args!("peer notes {note:?}")),
+                HomeOutput::Decided(_) => {}
+            }
+        }
+    }
+
+    /// The peer hears of the clusters, and both homes of each other.
+    pub(crate) fn gossip_with_peer(&mut self, clusters: &[ClusterFacts]) -> Result<(), Violation> {
+        let (Some(peer), Some(home)) = (&self.peer, &self.home.home) else { return Ok(()) };
+        let (mut of_peer, mut of_home) = (heard_of(peer.id, &peer.home), heard_of(self.home.config.id, home));
+        if self.now < peer.deaf_until {
+            (of_peer, of_home) = (Others::default(), Others::default());
+        }
+        self.feed_home(HomeInput::Keepers(vec![peer.id]))?;
+        self.feed_peer(HomeInput::Clusters(clusters.to_vec()));
+        self.feed_peer(HomeInput::Others(of_home));
+        self.feed_home(HomeInput::Others(of_peer))
+    }
+
+    /// Does the chore that waits for a fleet at rest; `false` if there is none.
+    pub(crate) fn chore_at_rest(&mut self) -> Result<bool, Violation> {
+        let (now, wall) = (self.read_clock(self.home_machine()), self.wall());
+        let (Some(kind), Some(peer), Some(home)) = (self.chores.kind.take(), &mut self.peer, &self.home.home)
+        else {
+            return Ok(false);
+        };
+        self.log.line(self.now, format_args!("at rest: {kind:?}"));
+        peer.accepted = Some(accepted_by(home));
+        if kind == Chore::SecondHome {
+            peer.deaf_until = self.now + DEAF_FOR;
+            let (id, mut out) = (peer.id, Vec::new());
+            peer.home.handle(now, HomeInput::Others(Others::default()), &mut out);
+            for (uid, app) in home.apps() {
+                let mut spec = app.spec.clone();
+                spec.context.uid = AppUid(uid.0 | 1 << 124);
+                self.counts.second_homes += u64::from(peer.home.apply(now, wall, spec, &mut out).is_ok());
+            }
+            self.carry_peer(id, out);
+            return Ok(true);
+        }
+        self.counts.restored_homes += 1;
+        self.crash_home()?;
+        self.queue.drop_messages_of(self.home.config.id);
+        self.home.disk = self.chores.backup.take().unwrap_or_default();
+        self.home.told.clear();
+        self.chores.went_back = true;
+        self.chores.home_is_alone = self.peer.take_if(|_| kind == Chore::HomeBackupAlone).is_some();
+        if self.chores.home_is_alone {
+            self.oracle.take_budgets_from(&self.home.disk);
+            self.delay_a_site();
+        }
+        Ok(true)
+    }
+
+    /// One of the sites that the backup knows finds its home again later than the others.
+    fn delay_a_site(&mut self) {
+        let restored = Home::recover(self.home.config.clone(), &self.home.disk);
+        let cluster = self.nodes[self.rng.usize(..self.nodes.len())].cluster;
+        let span = self.rng.u64(..LATE_BY_MAX);
+        let nodes = self.nodes_of(cluster);
+        if restored.is_founded(&self.electors[nodes[0]].config.lead.cluster) {
+            self.log.line(self.now, format_args!("cluster {cluster} is late by {span} µs"));
+            nodes.into_iter().for_each(|node| self.cut_both_ways(node, self.home_machine(), span));
+        }
+    }
+
+    /// The later home has given way, and the first one has just what it had accepted.
+    pub(crate) fn homes_unsettled(&self) -> Option<String> {
+        let (peer, has) = (self.peer.as_ref()?, accepted_by(self.home.home.as_ref()?));
+        if let Some((uid, app)) = peer.home.apps().next() {
+            return Some(format!("the second home still has {} as {uid:?}", app.spec.context.name));
+        }
+        let accepted = peer.accepted.as_ref().filter(|accepted| **accepted != has)?;
+        Some(format!("the home had accepted {accepted:?}, and has {has:?}"))
+    }
+}

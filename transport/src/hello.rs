@@ -1,0 +1,184 @@
+//! The first exchange of a connection: proves that both sides were accepted, settles the protocol version, and says which
+//! life of each member speaks.
+
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+use codeco_protocol::wire;
+use codeco_protocol::wire::{WireError, WireMessage, kinds};
+use quinn::{Connection, ConnectionError};
+
+use super::refusal::RefusalReason;
+use super::stream::StreamKind;
+
+/// Oldest protocol version spoken here.
+pub const PROTOCOL_MIN: u16 = 1;
+
+/// Newest protocol version spoken here.
+pub const PROTOCOL_MAX: u16 = 2;
+
+/// First message, from the side that dialled.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+struct Hello {
+    protocol_min: u16,
+    protocol_max: u16,
+}
+
+impl WireMessage for Hello {
+    const KIND: u16 = kinds::HELLO;
+    const MAX_LEN: usize = 64;
+    codeco_protocol::codec!();
+}
+
+/// Answer: you are accepted, and we speak this version.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+struct Welcome {
+    protocol: u16,
+}
+
+impl WireMessage for Welcome {
+    const KIND: u16 = kinds::WELCOME;
+    const MAX_LEN: usize = 64;
+    codeco_protocol::codec!();
+}
+
+/// From version 2 on, after each of the two above: when the life of the process began that speaks for this member. Without it,
+/// a copy of a member's disk could not be told from the member.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+struct Life {
+    began: u64,
+}
+
+impl WireMessage for Life {
+    const KIND: u16 = kinds::LIFE;
+    const MAX_LEN: usize = 16;
+    codeco_protocol::codec!();
+}
+
+/// First protocol version with [`Life`].
+const LIFE_SINCE: u16 = 2;
+
+/// What was agreed on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Agreed {
+    /// The version both speak.
+    pub(super) protocol: u16,
+    /// The life of the peer, if it speaks a version that says so.
+    pub(super) life: Option<u64>,
+}
+
+/// Why there was no hello.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HelloError {
+    #[error("the connection ended during the hello: {0}")]
+    Connection(#[from] ConnectionError),
+    #[error("bad hello: {0}")]
+    Wire(#[from] WireError),
+    #[error(
+        "the peer speaks protocol {theirs_min} to {theirs_max}, we speak {PROTOCOL_MIN} to {PROTOCOL_MAX}"
+    )]
+    NoCommonProtocol { theirs_min: u16, theirs_max: u16 },
+    #[error("the first stream is not a control stream")]
+    NotControl,
+}
+
+impl HelloError {
+    pub(super) fn reason(&self) -> RefusalReason {
+        match self {
+            Self::Connection(_) => RefusalReason::EndedByPeer,
+            Self::Wire(e) => reason_of_wire(e),
+            Self::NoCommonProtocol { .. } => RefusalReason::NoCommonProtocol,
+            Self::NotControl => RefusalReason::Malformed,
+        }
+    }
+}
+
+/// What a message that could not be received says about its sender.
+pub(super) fn reason_of_wire(error: &WireError) -> RefusalReason {
+    RefusalReason::of_message(error).unwrap_or(match error {
+        WireError::Deadline { .. } => RefusalReason::HandshakeTimeout,
+        _ => RefusalReason::EndedByPeer,
+    })
+}
+
+/// See [`crate::hostile`]. Whether `frame` is a part of this exchange.
+#[must_use]
+pub fn hello(frame: &[u8]) -> bool {
+    wire::decode::<Hello>(frame).is_ok()
+        || wire::decode::<Welcome>(frame).is_ok()
+        || wire::decode::<Life>(frame).is_ok()
+}
+
+/// Says hello and waits for the answer, which proves that the peer accepted us. `life` is our own.
+pub(super) async fn say(
+    connection: &Connection,
+    life: u64,
+    deadline: Duration,
+) -> Result<Agreed, HelloError> {
+    let (mut send, mut receive) = connection.open_bi().await?;
+    write_kind(&mut send, StreamKind::Control).await?;
+    let hello = Hello { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX };
+    crate::write_frame(&mut send, &hello, deadline).await?;
+    // A peer of version 1 does not read that far, and may say so.
+    let _ = crate::write_frame(&mut send, &Life { began: life }, deadline).await;
+    // An error here means that the peer has reset the stream; reading tells more.
+    let _ = send.finish();
+    let Welcome { protocol } = crate::read_frame(&mut receive, deadline).await?;
+    if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&protocol) {
+        return Err(HelloError::NoCommonProtocol { theirs_min: protocol, theirs_max: protocol });
+    }
+    Ok(Agreed { protocol, life: read_life(&mut receive, protocol, deadline).await? })
+}
+
+/// Waits for a hello and answers it with the newest version both sides speak. `life` is our own.
+pub(super) async fn answer(
+    connection: &Connection,
+    life: u64,
+    deadline: Duration,
+) -> Result<Agreed, HelloError> {
+    let (mut send, mut receive) = connection.accept_bi().await?;
+    if read_kind(&mut receive).await? != Some(StreamKind::Control) {
+        return Err(HelloError::NotControl);
+    }
+    let hello: Hello = crate::read_frame(&mut receive, deadline).await?;
+    let protocol = hello.protocol_max.min(PROTOCOL_MAX);
+    if protocol < hello.protocol_min.max(PROTOCOL_MIN) {
+        let Hello { protocol_min: theirs_min, protocol_max: theirs_max } = hello;
+        return Err(HelloError::NoCommonProtocol { theirs_min, theirs_max });
+    }
+    crate::write_frame(&mut send, &Welcome { protocol }, deadline).await?;
+    if protocol >= LIFE_SINCE {
+        crate::write_frame(&mut send, &Life { began: life }, deadline).await?;
+    }
+    let _ = send.finish();
+    Ok(Agreed { protocol, life: read_life(&mut receive, protocol, deadline).await? })
+}
+
+async fn read_life(
+    receive: &mut quinn::RecvStream,
+    protocol: u16,
+    deadline: Duration,
+) -> Result<Option<u64>, WireError> {
+    if protocol < LIFE_SINCE {
+        return Ok(None);
+    }
+    let Life { began } = crate::read_frame(receive, deadline).await?;
+    Ok(Some(began))
+}
+
+/// Writes the byte a stream starts with.
+pub(super) async fn write_kind(send: &mut quinn::SendStream, kind: StreamKind) -> Result<(), WireError> {
+    send.write_all(&[kind.byte()])
+        .await
+        .map_err(|e| WireError::Stream { kind: u16::from(kind.byte()), detail: e.to_string() })
+}
+
+/// Reads the byte a stream starts with; `None` if nobody knows it or there is none.
+pub(super) async fn read_kind(receive: &mut quinn::RecvStream) -> Result<Option<StreamKind>, WireError> {
+    let mut first = [0; 1];
+    match receive.read(&mut first).await {
+        Ok(Some(1)) => Ok(StreamKind::of_byte(first[0])),
+        Ok(_) => Ok(None),
+        Err(e) => Err(WireError::Stream { kind: 0, detail: e.to_string() }),
+    }
+}
