@@ -228,10 +228,9 @@ impl PeerConnection {
         self.inner.agreed.protocol
     }
 
-    /// When the life of the process at the other end began, as it says itself; `None` from one of protocol version 1. Of two
-    /// processes with one identity, the member is the one whose life began later.
+    /// Start of the peer's life, by its own report. Of two processes with one identity, the later life is the member.
     #[must_use]
-    pub fn life(&self) -> Option<u64> {
+    pub fn life(&self) -> u64 {
         self.inner.agreed.life
     }
 

@@ -10,9 +10,10 @@ use quinn::{Connection, ConnectionError};
 
 use super::refusal::RefusalReason;
 use super::stream::StreamKind;
+use crate::frames::{read_frame, write_frame};
 
 /// Oldest protocol version spoken here.
-pub const PROTOCOL_MIN: u16 = 1;
+pub const PROTOCOL_MIN: u16 = 2;
 
 /// Newest protocol version spoken here.
 pub const PROTOCOL_MAX: u16 = 2;
@@ -42,8 +43,7 @@ impl WireMessage for Welcome {
     codeco_protocol::codec!();
 }
 
-/// From version 2 on, after each of the two above: when the life of the process began that speaks for this member. Without it,
-/// a copy of a member's disk could not be told from the member.
+/// Follows [`Hello`] and [`Welcome`]: the start of the sender's life. It distinguishes a member from a copy of its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 struct Life {
     began: u64,
@@ -55,16 +55,13 @@ impl WireMessage for Life {
     codeco_protocol::codec!();
 }
 
-/// First protocol version with [`Life`].
-const LIFE_SINCE: u16 = 2;
-
 /// What was agreed on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Agreed {
     /// The version both speak.
     pub(super) protocol: u16,
-    /// The life of the peer, if it speaks a version that says so.
-    pub(super) life: Option<u64>,
+    /// Start of the peer's life.
+    pub(super) life: u64,
 }
 
 /// Why there was no hello.
@@ -118,16 +115,17 @@ pub(super) async fn say(
     let (mut send, mut receive) = connection.open_bi().await?;
     write_kind(&mut send, StreamKind::Control).await?;
     let hello = Hello { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX };
-    crate::write_frame(&mut send, &hello, deadline).await?;
-    // A peer of version 1 does not read that far, and may say so.
-    let _ = crate::write_frame(&mut send, &Life { began: life }, deadline).await;
+    write_frame(&mut send, &hello, deadline).await?;
+    // A peer that refuses our versions stops reading; the read below reports the reason.
+    let _ = write_frame(&mut send, &Life { began: life }, deadline).await;
     // An error here means that the peer has reset the stream; reading tells more.
     let _ = send.finish();
-    let Welcome { protocol } = crate::read_frame(&mut receive, deadline).await?;
+    let Welcome { protocol } = read_frame(&mut receive, deadline).await?;
     if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&protocol) {
         return Err(HelloError::NoCommonProtocol { theirs_min: protocol, theirs_max: protocol });
     }
-    Ok(Agreed { protocol, life: read_life(&mut receive, protocol, deadline).await? })
+    let Life { began } = read_frame(&mut receive, deadline).await?;
+    Ok(Agreed { protocol, life: began })
 }
 
 /// Waits for a hello and answers it with the newest version both sides speak. `life` is our own.
@@ -140,30 +138,17 @@ pub(super) async fn answer(
     if read_kind(&mut receive).await? != Some(StreamKind::Control) {
         return Err(HelloError::NotControl);
     }
-    let hello: Hello = crate::read_frame(&mut receive, deadline).await?;
+    let hello: Hello = read_frame(&mut receive, deadline).await?;
     let protocol = hello.protocol_max.min(PROTOCOL_MAX);
     if protocol < hello.protocol_min.max(PROTOCOL_MIN) {
         let Hello { protocol_min: theirs_min, protocol_max: theirs_max } = hello;
         return Err(HelloError::NoCommonProtocol { theirs_min, theirs_max });
     }
-    crate::write_frame(&mut send, &Welcome { protocol }, deadline).await?;
-    if protocol >= LIFE_SINCE {
-        crate::write_frame(&mut send, &Life { began: life }, deadline).await?;
-    }
+    write_frame(&mut send, &Welcome { protocol }, deadline).await?;
+    write_frame(&mut send, &Life { began: life }, deadline).await?;
     let _ = send.finish();
-    Ok(Agreed { protocol, life: read_life(&mut receive, protocol, deadline).await? })
-}
-
-async fn read_life(
-    receive: &mut quinn::RecvStream,
-    protocol: u16,
-    deadline: Duration,
-) -> Result<Option<u64>, WireError> {
-    if protocol < LIFE_SINCE {
-        return Ok(None);
-    }
-    let Life { began } = crate::read_frame(receive, deadline).await?;
-    Ok(Some(began))
+    let Life { began } = read_frame(&mut receive, deadline).await?;
+    Ok(Agreed { protocol, life: began })
 }
 
 /// Writes the byte a stream starts with.

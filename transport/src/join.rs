@@ -14,6 +14,7 @@ use super::endpoint::{ConnectError, SERVER_NAME, Shared, client_config};
 use super::hello::{read_kind, reason_of_wire, write_kind};
 use super::refusal::RefusalReason;
 use super::stream::StreamKind;
+use crate::frames::{read_frame, write_frame};
 use crate::identity::{
     Credentials, CredentialsError, Expected, JoinRefusal, JoinRefusalCode, JoinReply, JoinRequest, JoinToken,
     KeyError, KeyHash, MemberKey, SpiffeId, TlsError, TrustClock, join_client_config,
@@ -150,9 +151,9 @@ async fn exchange(endpoint: &Endpoint, config: &JoinConfig, key: &MemberKey) -> 
     let (mut send, mut receive) = connection.open_bi().await.map_err(|e| broken(&e))?;
     let sent = async {
         write_kind(&mut send, StreamKind::Join).await?;
-        crate::write_frame(&mut send, &request, deadline).await?;
+        write_frame(&mut send, &request, deadline).await?;
         let _ = send.finish();
-        crate::read_frame::<JoinReply>(&mut receive, deadline).await
+        read_frame::<JoinReply>(&mut receive, deadline).await
     };
     sent.await.map_err(|source| match connection.close_reason() {
         Some(closed) => broken(&closed),
@@ -171,7 +172,7 @@ pub(super) async fn serve(connection: &Connection, shared: &Shared) -> Result<()
         let detail = "only requests to join are heard without a certificate".to_owned();
         return Err((RefusalReason::UnknownStreamKind, detail));
     }
-    let request: JoinRequest = crate::read_frame(&mut receive, deadline).await.map_err(bad_wire)?;
+    let request: JoinRequest = read_frame(&mut receive, deadline).await.map_err(bad_wire)?;
     let token = request.token;
     let decision = match &shared.join {
         Some(handler) => handler.join(peer, request).await.map(|grant| {
@@ -194,7 +195,7 @@ pub(super) async fn serve(connection: &Connection, shared: &Shared) -> Result<()
             JoinReply::Refused(refusal)
         }
     };
-    crate::write_frame(&mut send, &reply, deadline).await.map_err(bad_wire)?;
+    write_frame(&mut send, &reply, deadline).await.map_err(bad_wire)?;
     let _ = send.finish();
     Ok(())
 }

@@ -15,6 +15,7 @@ use super::endpoint::Shared;
 use super::hello::{read_kind, reason_of_wire, write_kind};
 use super::refusal::RefusalReason;
 use super::stream::StreamKind;
+use crate::frames::{read_frame, write_frame};
 use crate::identity::{Asker, RenewGrant, RenewReply, RenewRequest};
 
 /// Why there is no fresh certificate.
@@ -53,10 +54,10 @@ pub(super) async fn ask(
     let (mut send, mut receive) = connection.open_bi().await.map_err(|e| broken(&e))?;
     let sent = async {
         write_kind(&mut send, StreamKind::Renew).await?;
-        crate::write_frame(&mut send, request, deadline).await?;
+        write_frame(&mut send, request, deadline).await?;
         // An error here means that the peer has reset the stream; reading tells more.
         let _ = send.finish();
-        crate::read_frame::<RenewReply>(&mut receive, deadline).await
+        read_frame::<RenewReply>(&mut receive, deadline).await
     };
     let reply = sent.await.map_err(|source| match connection.close_reason() {
         Some(closed) => broken(&closed),
@@ -83,7 +84,7 @@ pub(super) async fn serve(
         let detail = "only requests for a certificate are heard here".to_owned();
         return Err((RefusalReason::UnknownStreamKind, detail));
     }
-    let request: RenewRequest = crate::read_frame(&mut receive, deadline).await.map_err(bad_wire)?;
+    let request: RenewRequest = read_frame(&mut receive, deadline).await.map_err(bad_wire)?;
     let expired = facts.chain.validity.not_after < shared.clock.now();
     let decision = match &shared.renew {
         Some(handler) => handler.renew(Asker { chain: facts.chain, expired }, request).await,
@@ -96,7 +97,7 @@ pub(super) async fn serve(
         }
         Err(why) => RenewReply::Refused(why),
     };
-    crate::write_frame(&mut send, &reply, deadline).await.map_err(bad_wire)?;
+    write_frame(&mut send, &reply, deadline).await.map_err(bad_wire)?;
     let _ = send.finish();
     // Until the other side has its answer and closes; that it is late is no refusal.
     let _ = timeout(shared.limits.close_deadline, connection.closed()).await;

@@ -287,14 +287,6 @@ impl Commons {
         Ok(key)
     }
 
-    /// Takes what is said of `owner`, by itself or by another member of its cluster.
-    ///
-    /// # Errors
-    /// [`StateError`]; nothing has changed then.
-    pub fn learn(&self, now: BootTime, owner: &Identity, delta: Delta) -> Result<(), StateError> {
-        self.change_view(owner, concerns_all(&delta), |views| views.apply(now, owner, delta))
-    }
-
     fn change_view(
         &self,
         owner: &Identity,

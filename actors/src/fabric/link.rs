@@ -239,14 +239,10 @@ async fn hear(
             }
         };
         match message {
-            GossipMessage::State(delta) => match commons.learn(boot_now(), peer, delta) {
-                // Of an earlier life: the member has been heard through others since.
-                Ok(()) | Err(StateError::Old { .. }) => {}
-                Err(error) => {
-                    connection.refuse(RefusalReason::Malformed, &format!("gossip: {error}"));
-                    return;
-                }
-            },
+            GossipMessage::State(_) => {
+                let problem = format!("gossip: facts of {peer} without its signatures");
+                connection.note_refusal(RefusalReason::Forged, &problem);
+            }
             GossipMessage::Sealed(sealed) if sealed.owner == *peer => {
                 match commons.learn_sealed(boot_now(), sealed, true) {
                     Ok(()) | Err(LearnError::State(StateError::Old { .. })) => {}

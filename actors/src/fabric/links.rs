@@ -330,13 +330,12 @@ impl Actor for LinksActor {
 }
 
 impl LinksActor {
-    /// Two processes may show one identity: a member that has moved or restarted, or a copy of its disk. The one whose life began
-    /// later is the member, and the other one is refused. One that does not say (protocol version 1) is taken as if it were.
+    /// Refuses the earlier of two processes with one identity: a member that moved or restarted, or a copy of its disk.
     fn screen(&self, connection: &PeerConnection) -> Result<(), ConnectError> {
         let member = connection.identity().id;
         let told = self.commons.mark(member).map(|mark| mark.incarnation);
-        let present = self.commons.link(member).and_then(|present| present.life());
-        if connection.life().is_none_or(|life| Some(life) >= told.max(present)) {
+        let present = self.commons.link(member).map(|present| present.life());
+        if Some(connection.life()) >= told.max(present) {
             return Ok(());
         }
         let detail = "another process with this identity has begun a later life: is one a copy of the other's disk? Stop one, \

@@ -74,8 +74,6 @@ pub(super) fn restore_ledger(
 
 /// The elector's journal, within the folder of state.
 pub(super) const ELECTION_JOURNAL: &str = "election.journal";
-/// The journal of a lead that the configuration named, as agents wrote it before leads were elected.
-const LEAD_JOURNAL: &str = "lead.journal";
 
 /// Restores the elector.
 pub(super) fn restore_elector(
@@ -83,7 +81,7 @@ pub(super) fn restore_elector(
     member: &Arc<Member>,
     cluster: &ClusterName,
 ) -> Restore<Elector> {
-    let (path, former) = (config.state.join(ELECTION_JOURNAL), config.state.join(LEAD_JOURNAL));
+    let path = config.state.join(ELECTION_JOURNAL);
     let own = member.commons.own.id;
     let mut lead_config = LeadConfig::new(own, cluster.clone(), config.lease);
     lead_config.uplink = config.uplink;
@@ -92,16 +90,9 @@ pub(super) fn restore_elector(
     lead_config.booted.0 = codeco_actors::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
     let seed = u64::try_from(own.0 >> 64).unwrap_or(0) ^ boot_now().0;
     Arc::new(move || {
-        let (path, former, lead_config) = (path.clone(), former.clone(), lead_config.clone());
+        let (path, lead_config) = (path.clone(), lead_config.clone());
         async move {
-            let mut opened = open(path).await?;
-            if opened.records.is_empty() && former.exists() {
-                // Whoever led before leads were elected votes alone at first, and knows what it knew.
-                let voter = Voter { member: own, incarnation: Incarnation::random() };
-                let records = open::<LeadRecord>(former).await?.records;
-                opened.records = founding(voter, records);
-                opened.journal.compact(&opened.records, WRITER).map_err(|e| e.to_string())?;
-            }
+            let opened = open(path).await?;
             // Nonces of this life start elsewhere than those of any earlier one.
             let mut elector_config = ElectorConfig::new(lead_config, boot_now().0 << 8, seed);
             elector_config.first_term = Term::number_at(wall_now());

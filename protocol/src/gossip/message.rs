@@ -125,7 +125,7 @@ pub enum Rumor {
 /// One message on a gossip stream.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum GossipMessage {
-    /// The sender's own facts, or what has changed in them; an empty delta says that the stream lives.
+    /// Unsigned facts of the sender. Never sent and always refused; it keeps the later variants' numbers on the wire.
     State(Delta),
     /// Where others can be dialled.
     Hints(Vec<Hint>),
@@ -133,7 +133,7 @@ pub enum GossipMessage {
     Rumors(Vec<Rumor>),
     /// How far the sender knows these maps of members of its cluster: it asks for what it lacks of them.
     Have(Vec<(MemberId, Mark)>),
-    /// Facts of another member of the cluster, passed on without signatures: not believed any more.
+    /// Unsigned facts of another member. Never sent and always refused, like `State`.
     Relay {
         /// Whose.
         owner: Identity,

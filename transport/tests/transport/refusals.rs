@@ -240,7 +240,7 @@ async fn member_of_a_later_version_says_hello_in_golden_bytes_and_loses_only_its
     );
 
     let far = soon("the connection", hub.transport.accept()).await.unwrap();
-    assert_eq!((far.protocol(), far.life()), (2, Some(7)));
+    assert_eq!((far.protocol(), far.life()), (2, 7));
     let (mut odd, mut answer) = connection.open_bi().await.unwrap();
     odd.write_all(&[0xee]).await.unwrap();
     let (mut good, _) = connection.open_bi().await.unwrap();
@@ -254,29 +254,17 @@ async fn member_of_a_later_version_says_hello_in_golden_bytes_and_loses_only_its
 }
 
 #[tokio::test]
-async fn member_of_the_first_version_is_answered_in_that_and_does_not_say_when_its_life_began() {
-    let fleet = Fleet::new();
-    let hub = fleet.member(Role::Hub);
-    let (endpoint, config) = impostor(&fleet, &fleet.credentials(node_of("north")));
-    let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
-    let (mut send, mut receive) = connection.open_bi().await.unwrap();
-    send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, 1, 1]).await.unwrap();
-    let welcome = soon("the welcome", receive.read_to_end(100)).await.unwrap();
-    assert_eq!(welcome, [2, 0, 0, 0, 1, 0, 0, 0, 1]);
-    let far = soon("the connection", hub.transport.accept()).await.unwrap();
-    assert_eq!((far.protocol(), far.life()), (1, None));
-}
-
-#[tokio::test]
-async fn member_that_speaks_only_later_versions_is_refused() {
+async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
     let fleet = Fleet::new();
     let mut hub = fleet.member(Role::Hub);
-    let (endpoint, config) = impostor(&fleet, &fleet.credentials(node_of("north")));
-    let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
-    let (mut send, _receive) = connection.open_bi().await.unwrap();
-    send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, 8, 9]).await.unwrap();
-    let end = soon("the end", connection.closed()).await.to_string();
-    assert!(says(&end, "speaks protocol 8 to 9"), "{end}");
+    for (oldest, newest) in [(1, 1), (8, 9)] {
+        let (endpoint, config) = impostor(&fleet, &fleet.credentials(node_of("north")));
+        let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
+        let (mut send, _receive) = connection.open_bi().await.unwrap();
+        send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, oldest, newest]).await.unwrap();
+        let end = soon("the end", connection.closed()).await.to_string();
+        assert!(says(&end, &format!("speaks protocol {oldest} to {newest}")), "{end}");
+    }
     hub.must_have_refused(RefusalReason::NoCommonProtocol).await;
     must_still_serve(&fleet, &hub).await;
 }
