@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_membership::{OwnState, Views};
 use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::gossip::{
-    AppFact, BrakeFact, ClusterFact, ElectorateFact, Fact, ReplicaFact, ReplicaState, VoterFact,
+    AppFact, BrakeFact, ClusterFact, ElectorateFact, Fact, FactKey, ReplicaFact, ReplicaState, VoterFact,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::messages::{HeldPhase, NodeFacts, RunPhase};
@@ -136,7 +136,7 @@ pub struct CopiesTold(BTreeMap<ReplicaId, CopyGist>);
 type CopyGist = (Token, HeldPhase, RunPhase, u64, RunWords);
 
 /// New facts of copies, by their keys; `None` where a member has the copy no more.
-pub type CopyNews = Vec<(String, Option<ReplicaFact>)>;
+pub type CopyNews = Vec<(FactKey, Option<ReplicaFact>)>;
 
 impl CopiesTold {
     /// Facts of the copies that differ from what was told. They count as told from then on.
@@ -153,7 +153,7 @@ impl CopiesTold {
             let words = run_of(replica, token).unwrap_or_default();
             let gist = (token, held, entry.run, spec.generation, words);
             if self.0.get(replica) != Some(&gist) {
-                facts.push((key_of(replica), Some(copy_fact(replica, spec, &gist))));
+                facts.push((FactKey::Replica(replica.clone()), Some(copy_fact(replica, spec, &gist))));
                 self.0.insert(replica.clone(), gist);
             }
         }
@@ -169,11 +169,11 @@ impl CopiesTold {
         self.0.retain(|replica, _| {
             let stays = held.contains(replica);
             if !stays {
-                gone.push((key_of(replica), None));
+                gone.push((FactKey::Replica(replica.clone()), None));
             }
             stays
         });
-        gone.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        gone.sort_by_cached_key(|(key, _)| key.text());
         gone.extend(facts);
         gone
     }
@@ -197,10 +197,6 @@ impl CopiesTold {
 fn shown(entry: &Entry) -> Option<(Token, HeldPhase, &WorkloadSpec)> {
     let (token, held) = entry.slot.held.filter(|(_, held)| *held != HeldPhase::Reserved)?;
     Some((token, held, entry.spec.as_ref()?))
-}
-
-fn key_of(replica: &ReplicaId) -> String {
-    format!("replica/{}/{}-{}", replica.app, replica.service, replica.index)
 }
 
 fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, gist: &CopyGist) -> ReplicaFact {
@@ -335,10 +331,10 @@ mod tests {
         let news = told.news(&ledger, |_, _| None);
         let (key, fact) = news[0].clone();
         let filler = Fact::Replica(Box::new(fact.unwrap()));
-        assert!((0..100_000).any(|number| !state.set(&number.to_string(), filler.clone())));
+        assert!((0..100_000).any(|number| !state.set(&FactKey::App(AppUid(number)), filler.clone())));
         told.publish(&mut state, news);
         assert!(state.fact(&key).is_none());
-        state.remove("0");
+        state.remove(&FactKey::App(AppUid(0)));
         let news = told.news(&ledger, |_, _| None);
         told.publish(&mut state, news);
         assert!(state.fact(&key).is_some());
@@ -352,7 +348,8 @@ mod tests {
             let news = told.news(ledger, |_, _| Some(RunWords { restarts, ..RunWords::default() }));
             let count = news.len();
             told.publish(&mut state, news);
-            let copies = (0..3).filter(|index| state.fact(&key_of(&workload(*index).replica)).is_some());
+            let copies =
+                (0..3).filter(|index| state.fact(&FactKey::Replica(workload(*index).replica)).is_some());
             (count, copies.collect::<Vec<_>>())
         };
         let mut out = Vec::new();

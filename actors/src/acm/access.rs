@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::MemberId;
 use futures::FutureExt as _;
 
@@ -19,7 +19,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
 /// Tells others where this member answers people.
 pub fn spread_api(member: &Member, address: SocketAddr) {
-    member.commons.publish_fact("api", Fact::Api(address));
+    member.commons.publish_fact(&FactKey::Api, Fact::Api(address));
 }
 
 /// At a hub: tells others which tokens it has given out, as that changes.
@@ -31,7 +31,7 @@ pub fn tokens_child(
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
     periodic_child("tokens", policy, LOOK, move || {
-        member.commons.publish_fact("api-tokens", Fact::ApiTokens(tokens.facts()));
+        member.commons.publish_fact(&FactKey::ApiTokens, Fact::ApiTokens(tokens.facts()));
         async { Ok(()) }.boxed()
     })
 }

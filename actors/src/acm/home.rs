@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use codeco_placement::home::{Home, HomeConfig, HomeInput, HomeNote, HomeOutput};
 use codeco_placement::telling::{AppGist, app_facts, apps_told};
 use codeco_protocol::api::EventType;
-use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::AppUid;
 use futures::FutureExt as _;
 
@@ -74,11 +74,11 @@ impl HomeEffects {
         self.member.commons.set_home(home.apps().next().is_some());
         self.member.commons.publish(|state| {
             for uid in told.keys().filter(|uid| !apps.contains_key(uid)) {
-                state.remove(&format!("app/{uid}"));
+                state.remove(&FactKey::App(*uid));
             }
             for fact in app_facts(home, |uid| told.get(uid) != apps.get(uid)) {
                 self.member.learn_app(fact.uid, &fact.name);
-                state.set(&format!("app/{}", fact.uid), Fact::App(Box::new(fact)));
+                state.set(&FactKey::App(fact.uid), Fact::App(Box::new(fact)));
             }
         });
         self.member.commons.tell_soon();

@@ -12,7 +12,7 @@ use codeco_membership::spread::passing::Asking;
 use codeco_membership::spread::talk::{Known, Outgoing};
 use codeco_membership::{Liveness, OwnState, Signer, StateError, View, Views};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{Delta, Fact, Hint, Mark, SealedDelta};
+use codeco_protocol::gossip::{Delta, Fact, FactKey, Hint, Mark, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::BootTime;
 use codeco_session::Sessions;
@@ -559,12 +559,12 @@ impl Commons {
 
     /// What this member says of itself under `key`.
     #[must_use]
-    pub fn own_fact(&self, key: &str) -> Option<Fact> {
+    pub fn own_fact(&self, key: &FactKey) -> Option<Fact> {
         self.state().fact(key).cloned()
     }
 
     /// A fact of our own.
-    pub fn publish_fact(&self, key: &str, fact: Fact) {
+    pub fn publish_fact(&self, key: &FactKey, fact: Fact) {
         self.publish(|state| {
             state.set(key, fact);
         });

@@ -108,6 +108,7 @@ pub fn selected(node: &NodeView, selector: &Selector) -> bool {
 mod tests {
     use codeco_membership::{OwnState, Views};
     use codeco_protocol::demands::NodeTraits;
+    use codeco_protocol::gossip::FactKey;
     use codeco_protocol::gossip::{Fact, HostFact};
     use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 
@@ -116,7 +117,7 @@ mod tests {
     fn view(host: HostFact) -> View {
         let owner = Identity { role: Role::Node(ClusterName::new("c").unwrap()), id: MemberId(1) };
         let (mut own, mut views) = (OwnState::new(1), Views::default());
-        own.set("host", Fact::Host(Box::new(host)));
+        own.set(&FactKey::Host, Fact::Host(Box::new(host)));
         views.apply(BootTime(0), &owner, own.delta(0)).unwrap();
         views.get(MemberId(1)).unwrap().clone()
     }

@@ -1,7 +1,7 @@
 //! Models and gates as people read them, from what members have told.
 
 use codeco_protocol::api::{LossView, ModelState, ModelView};
-use codeco_protocol::gossip::{Fact, GateFact, GateState, LossPpm, ModelFact, WHOLE};
+use codeco_protocol::gossip::{Fact, FactKey, GateFact, GateState, LossPpm, ModelFact, WHOLE};
 use codeco_protocol::units::BootTime;
 
 use crate::fabric::Commons;
@@ -13,7 +13,7 @@ const MODEL: &str = "load-forecast";
 #[must_use]
 pub fn model_views(commons: &Commons, name: &str, now: BootTime) -> Vec<ModelView> {
     let (mut gates, mut learners) = (Vec::new(), Vec::new());
-    for fact in ["gate", "learner"].into_iter().filter_map(|key| commons.own_fact(key)) {
+    for fact in [FactKey::Gate, FactKey::Learner].iter().filter_map(|key| commons.own_fact(key)) {
         match fact {
             Fact::Gate(gate) if commons.own.cluster() == Some(&gate.cluster) => {
                 gates.push(gate_view(&gate, 0));
@@ -34,7 +34,7 @@ pub fn model_views(commons: &Commons, name: &str, now: BootTime) -> Vec<ModelVie
             {
                 gates.push(gate_view(gate, age_ms));
             }
-            if let (true, Some(Fact::Model(model))) = (view.identity.is_hub(), view.fact("learner"))
+            if let (true, Some(Fact::Model(model))) = (view.identity.is_hub(), view.fact(&FactKey::Learner))
                 && model.check().is_ok()
             {
                 let hub = view.member().map_or("hub", |member| member.name.as_str());

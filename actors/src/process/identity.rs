@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use codeco_protocol::api::EventType;
-use codeco_protocol::gossip::{CertificateFact, Fact};
+use codeco_protocol::gossip::{CertificateFact, Fact, FactKey};
 use codeco_protocol::serial::Serial;
 use codeco_protocol::units::WallTime;
 use codeco_protocol::wire;
@@ -148,5 +148,5 @@ pub(super) fn publish(member: &Member, state: IdentityState) {
         clock_unknown: transport.clock().is_behind(),
         trust: transport.trust().version(),
     };
-    member.commons.publish_fact("certificate", Fact::Certificate(Box::new(fact)));
+    member.commons.publish_fact(&FactKey::Certificate, Fact::Certificate(Box::new(fact)));
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use codeco_protocol::api::{ActorState as ActorStateView, ActorView, EventType};
-use codeco_protocol::gossip::{Fact, MemberFact};
+use codeco_protocol::gossip::{Fact, FactKey, MemberFact};
 use codeco_protocol::ids::{AppName, AppUid, Identity, ReplicaId};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::WallTime;
@@ -189,7 +189,7 @@ impl Member {
         // Whoever hears of this member hears first by which key it speaks.
         super::identity::publish(&member, super::IdentityState::default());
         if member.dial_out_only {
-            member.commons.publish_fact("dialable", Fact::Dialable(false));
+            member.commons.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
         }
         member.update(|_| {});
         Ok(Arc::new(member))
@@ -221,7 +221,7 @@ impl Member {
             change(&mut fact);
             (fact.clone(), before != (fact.not_ready.is_some(), fact.address))
         };
-        self.commons.publish_fact("member", Fact::Member(Box::new(fact)));
+        self.commons.publish_fact(&FactKey::Member, Fact::Member(Box::new(fact)));
         if waited_for {
             self.commons.tell_soon();
         }

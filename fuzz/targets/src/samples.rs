@@ -4,6 +4,7 @@ mod control;
 mod identity;
 mod records;
 
+use codeco_protocol::gossip::FactKey;
 use std::sync::Arc;
 
 use codeco_actors::acm::apps::{AppPage, AppPages};
@@ -217,9 +218,9 @@ pub(crate) fn replica_fact() -> Fact {
 pub(crate) fn signed_state() -> OwnState {
     let sign = std::sync::Arc::new(|text: &[u8]| key().sign(text).ok());
     let mut state = OwnState::signed(9, Signer { domain: DOMAIN.to_owned(), owner: node(1), sign });
-    state.set("replica/0", replica_fact());
-    state.set("dialable", Fact::Dialable(false));
-    state.remove("dialable");
+    state.set(&FactKey::App(codeco_protocol::ids::AppUid(0)), replica_fact());
+    state.set(&FactKey::Dialable, Fact::Dialable(false));
+    state.remove(&FactKey::Dialable);
     state
 }
 
@@ -228,7 +229,10 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
         incarnation: 9,
         from: 0,
         to: 3,
-        facts: vec![("replica/0".to_owned(), 1, Some(Arc::new(replica_fact()))), ("x".to_owned(), 3, None)],
+        facts: vec![
+            (&FactKey::App(codeco_protocol::ids::AppUid(0)).to_owned(), 1, Some(Arc::new(replica_fact()))),
+            ("x".to_owned(), 3, None),
+        ],
     };
     let life = Life { started: 5, refutations: 1 };
     let mark = Mark { incarnation: 9, version: 3 };

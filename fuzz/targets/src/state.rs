@@ -40,11 +40,13 @@ pub(crate) mod state_merge {
             match input.byte() % 8 {
                 0 | 1 => {
                     let (n, key, value) = (input.byte(), input.byte(), input.byte());
-                    own[usize::from(n % 2)].set(&format!("k{}", key % 40), fact(value));
+                    own[usize::from(n % 2)]
+                        .set(&FactKey::App(codeco_protocol::ids::AppUid((key % 40).into())), fact(value));
                 }
                 2 => {
                     let (n, key) = (input.byte(), input.byte());
-                    own[usize::from(n % 2)].remove(&format!("k{}", key % 40));
+                    own[usize::from(n % 2)]
+                        .remove(&FactKey::App(codeco_protocol::ids::AppUid((key % 40).into())));
                 }
                 3 => {
                     // A delta of an honest owner, from any version, to anybody.

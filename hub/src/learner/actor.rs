@@ -11,7 +11,7 @@ use codeco_actors::pdlc::store::{keep_model, kept_model};
 use codeco_actors::process::Member;
 use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_protocol::api::EventType;
-use codeco_protocol::gossip::{Fact, LoadFact, ModelFact};
+use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::MemberId;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -48,7 +48,7 @@ impl Actor for LearnerActor {
             None
         });
         if let Some(fact) = &kept {
-            self.publish("model", fact.clone());
+            self.publish(&FactKey::Model, fact.clone());
         }
         Ok(Some(Box::new(Learner::new(self.config.clone(), kept))))
     }
@@ -77,7 +77,7 @@ impl Actor for LearnerActor {
         if let Some(fact) = news {
             self.keep_and_tell(fact).await;
         }
-        self.publish("learner", learner.status());
+        self.publish(&FactKey::Learner, learner.status());
         *state = Some(learner);
         Ok(())
     }
@@ -96,12 +96,12 @@ impl LearnerActor {
         })
     }
 
-    fn publish(&self, key: &str, fact: ModelFact) {
+    fn publish(&self, key: &FactKey, fact: ModelFact) {
         self.member.commons.publish_fact(key, Fact::Model(Box::new(fact)));
     }
 
     async fn keep_and_tell(&self, fact: ModelFact) {
-        self.publish("model", fact.clone());
+        self.publish(&FactKey::Model, fact.clone());
         let best = |skip| fact.losses.iter().skip(skip).map(|(_, loss)| f64::from(*loss) / 1e6);
         let (ours, theirs) = (best(0).next().unwrap_or(0.0), best(1).fold(f64::INFINITY, f64::min));
         self.member.events.tell(Note {

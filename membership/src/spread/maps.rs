@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::gossip::{Delta, LIST_MAX, Mark, SealedDelta};
+use codeco_protocol::gossip::{Delta, FactScope, LIST_MAX, Mark, SealedDelta};
 use codeco_protocol::ids::{ClusterName, MemberId};
 
 use crate::{View, Views};
@@ -94,13 +94,9 @@ pub fn lacking(
     .collect()
 }
 
-/// Facts that concern nobody but the member that tells them. All others are about clusters as wholes.
-const OF_ONE: [&str; 7] = ["api", "certificate", "dialable", "gate", "host", "load", "member"];
-
 /// Whether a delta concerns others than its owner.
 #[must_use]
 pub fn concerns_all(delta: &Delta) -> bool {
-    let of_all = |key: &str| !OF_ONE.contains(&key) && !key.starts_with("replica/");
     // The first of a life replaces whatever was known.
-    delta.from == 0 || delta.facts.iter().any(|(key, ..)| of_all(key))
+    delta.from == 0 || delta.facts.iter().any(|(key, ..)| FactScope::of(key) == FactScope::Fleet)
 }

@@ -1,7 +1,7 @@
 //! What a member tells, by kind.
 
 use codeco_protocol::gossip;
-use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::{Fact, FactKey};
 
 use super::View;
 
@@ -9,7 +9,7 @@ impl View {
     /// The member about itself.
     #[must_use]
     pub fn member(&self) -> Option<&gossip::MemberFact> {
-        match self.fact("member") {
+        match self.fact(&FactKey::Member) {
             Some(Fact::Member(fact)) => Some(fact),
             _ => None,
         }
@@ -18,13 +18,13 @@ impl View {
     /// Whether it says that members of other clusters cannot dial it.
     #[must_use]
     pub fn dials_out_only(&self) -> bool {
-        matches!(self.fact("dialable"), Some(Fact::Dialable(false)))
+        matches!(self.fact(&FactKey::Dialable), Some(Fact::Dialable(false)))
     }
 
     /// Its cluster, if it is the lead.
     #[must_use]
     pub fn cluster(&self) -> Option<&gossip::ClusterFact> {
-        match self.fact("cluster") {
+        match self.fact(&FactKey::Cluster) {
             Some(Fact::Cluster(fact)) => Some(fact),
             _ => None,
         }
@@ -33,7 +33,7 @@ impl View {
     /// Its certificate.
     #[must_use]
     pub fn certificate(&self) -> Option<&gossip::CertificateFact> {
-        match self.fact("certificate") {
+        match self.fact(&FactKey::Certificate) {
             Some(Fact::Certificate(fact)) => Some(fact),
             _ => None,
         }
@@ -42,7 +42,7 @@ impl View {
     /// The brake of its cluster, if it is the lead and the brake is engaged.
     #[must_use]
     pub fn brake(&self) -> Option<&gossip::BrakeFact> {
-        match self.fact("brake") {
+        match self.fact(&FactKey::Brake) {
             Some(Fact::Brake(fact)) => Some(fact),
             _ => None,
         }
@@ -51,7 +51,7 @@ impl View {
     /// Who votes in its cluster, if it is the lead.
     #[must_use]
     pub fn electorate(&self) -> Option<&gossip::ElectorateFact> {
-        match self.fact("electorate") {
+        match self.fact(&FactKey::Electorate) {
             Some(Fact::Electorate(fact)) => Some(fact),
             _ => None,
         }
@@ -60,7 +60,7 @@ impl View {
     /// The host it runs on.
     #[must_use]
     pub fn host(&self) -> Option<&gossip::HostFact> {
-        match self.fact("host") {
+        match self.fact(&FactKey::Host) {
             Some(Fact::Host(fact)) => Some(fact),
             _ => None,
         }
@@ -69,7 +69,7 @@ impl View {
     /// Its load, if it is a node.
     #[must_use]
     pub fn load(&self) -> Option<&gossip::LoadFact> {
-        match self.fact("load") {
+        match self.fact(&FactKey::Load) {
             Some(Fact::Load(fact)) => Some(fact),
             _ => None,
         }
@@ -78,7 +78,7 @@ impl View {
     /// Its model, if it is a hub.
     #[must_use]
     pub fn model(&self) -> Option<&gossip::ModelFact> {
-        match self.fact("model") {
+        match self.fact(&FactKey::Model) {
             Some(Fact::Model(fact)) => Some(fact),
             _ => None,
         }
@@ -87,7 +87,7 @@ impl View {
     /// The gate of its cluster, if it is the lead.
     #[must_use]
     pub fn gate(&self) -> Option<&gossip::GateFact> {
-        match self.fact("gate") {
+        match self.fact(&FactKey::Gate) {
             Some(Fact::Gate(fact)) => Some(fact),
             _ => None,
         }
@@ -104,7 +104,7 @@ impl View {
     /// Its energy, if it is a node.
     #[must_use]
     pub fn energy(&self) -> Option<&gossip::EnergyFact> {
-        match self.fact("energy") {
+        match self.fact(&FactKey::Energy) {
             Some(Fact::Energy(fact)) => Some(fact),
             _ => None,
         }
@@ -121,7 +121,7 @@ impl View {
     /// API tokens the member has given out; `None` if it says nothing of any. Only a hub's count.
     #[must_use]
     pub fn api_tokens(&self) -> Option<&[gossip::ApiTokenFact]> {
-        match self.fact("api-tokens") {
+        match self.fact(&FactKey::ApiTokens) {
             Some(Fact::ApiTokens(tokens)) if self.identity.is_hub() => Some(tokens),
             _ => None,
         }
@@ -130,7 +130,7 @@ impl View {
     /// Where the member answers people.
     #[must_use]
     pub fn api(&self) -> Option<std::net::SocketAddr> {
-        match self.fact("api") {
+        match self.fact(&FactKey::Api) {
             Some(Fact::Api(address)) => Some(*address),
             _ => None,
         }

@@ -3,6 +3,7 @@
 mod facts;
 mod seal;
 
+use codeco_protocol::gossip::FactKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -180,7 +181,8 @@ impl OwnState {
     }
 
     /// Sets a fact. Returns whether it is news. Past 8,192 keys, new ones are refused.
-    pub fn set(&mut self, key: &str, fact: Fact) -> bool {
+    pub fn set(&mut self, key: &FactKey, fact: Fact) -> bool {
+        let key = &*key.text();
         let known = self.map.facts.get(key);
         if known.is_some_and(|(_, old)| **old == fact)
             || (known.is_none() && self.map.facts.len() >= FACTS_MAX)
@@ -195,7 +197,8 @@ impl OwnState {
     }
 
     /// Removes a fact. Returns whether there was one.
-    pub fn remove(&mut self, key: &str) -> bool {
+    pub fn remove(&mut self, key: &FactKey) -> bool {
+        let key = &*key.text();
         if !self.map.drop_fact(key) {
             return false;
         }
@@ -205,20 +208,10 @@ impl OwnState {
         true
     }
 
-    /// Removes every fact whose key starts with `prefix` and is not in `keep`.
-    pub fn retain(&mut self, prefix: &str, keep: &dyn Fn(&str) -> bool) -> bool {
-        let keys = self.map.facts.keys();
-        let gone: Vec<String> = keys.filter(|key| key.starts_with(prefix) && !keep(key)).cloned().collect();
-        for key in &gone {
-            self.remove(key);
-        }
-        !gone.is_empty()
-    }
-
     /// One of the facts.
     #[must_use]
-    pub fn fact(&self, key: &str) -> Option<&Fact> {
-        self.map.facts.get(key).map(|(_, fact)| &**fact)
+    pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
+        self.map.facts.get(&*key.text()).map(|(_, fact)| &**fact)
     }
 
     /// The same, as others would see it now.
@@ -324,8 +317,8 @@ impl View {
 
     /// One of its facts.
     #[must_use]
-    pub fn fact(&self, key: &str) -> Option<&Fact> {
-        self.map.facts.get(key).map(|(_, fact)| &**fact)
+    pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
+        self.map.facts.get(&*key.text()).map(|(_, fact)| &**fact)
     }
 
     /// How far its map is known.

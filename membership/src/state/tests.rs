@@ -7,6 +7,10 @@ use codeco_protocol::token::Term;
 
 use super::*;
 
+fn key_of(number: u32) -> FactKey {
+    FactKey::App(codeco_protocol::ids::AppUid(number.into()))
+}
+
 fn fact(mandates: u32) -> Fact {
     Fact::Cluster(Box::new(codeco_protocol::gossip::ClusterFact {
         cluster: ClusterName::new("c").unwrap(),
@@ -46,7 +50,7 @@ fn state_spread_by_deltas_equals_state_spread_whole() {
     let mut own = OwnState::new(1);
     let (mut by_deltas, mut have) = (Views::default(), 0);
     for step in 0..3_000_u32 {
-        let key = format!("k{}", rng.u32(..400));
+        let key = key_of(rng.u32(..400));
         if rng.bool() {
             own.set(&key, fact(step));
         } else {
@@ -70,7 +74,7 @@ fn state_spread_by_deltas_equals_state_spread_whole() {
 fn state_delta_with_a_gap_or_of_an_earlier_life_changes_nothing() {
     let mut views = Views::default();
     let mut own = OwnState::new(2);
-    own.set("a", fact(1));
+    own.set(&key_of(0), fact(1));
     catch_up(&own, &mut views, 0);
     let before = views.clone();
     let late = Delta { incarnation: 2, from: 9, to: 10, facts: vec![] };
@@ -105,7 +109,7 @@ fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
         let (mut own, key) = signed_state();
         let mut views = [Views::default(), Views::default()];
         for step in 0..300_u32 {
-            let name = format!("k{}", rng.u32(..40));
+            let name = key_of(rng.u32(..40));
             if rng.u32(..3) > 0 {
                 own.set(&name, fact(step));
             } else {
@@ -147,9 +151,9 @@ fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
 fn state_changed_left_out_or_claimed_beyond_what_is_signed_is_refused_and_changes_nothing() {
     let (mut own, key) = signed_state();
     for n in 0..5 {
-        own.set(&format!("k{n}"), fact(n));
+        own.set(&key_of(n), fact(n));
     }
-    own.remove("k0");
+    own.remove(&key_of(0));
     let good = own.sealed(0, &[]).unwrap();
     verify_with(&good, "d", &key).unwrap();
     let forge = |change: fn(&mut SealedDelta)| {
@@ -200,7 +204,7 @@ fn state_at_the_last_version_there_can_be_is_passed_on_like_any_other() {
 #[test]
 fn state_of_an_earlier_life_is_never_fresh() {
     let (mut own, _) = signed_state();
-    own.set("a", fact(1));
+    own.set(&key_of(0), fact(1));
     let mut views = Views::default();
     views.apply_sealed(BootTime(5), own.sealed(0, &[]).unwrap(), false).unwrap();
     views.refresh_life(BootTime(7), MemberId(1), 2);
@@ -217,7 +221,7 @@ fn state_passed_on_in_any_order_ends_up_the_same() {
         let mut own = OwnState::new(1);
         let mut views = [Views::default(), Views::default(), Views::default()];
         for step in 0..400_u32 {
-            let key = format!("k{}", rng.u32(..20));
+            let key = key_of(rng.u32(..20));
             if rng.bool() {
                 own.set(&key, fact(step));
             } else {

@@ -15,7 +15,7 @@ use codeco_actors::process::{ConfigError, Member, Metric, MetricKind, periodic_c
 use codeco_actors::supervision::Policy;
 use codeco_actors::swm::actor::CoreMessage;
 use codeco_placement::ledger::LedgerInput;
-use codeco_protocol::gossip::{AppEnergy, EnergyFact, EnergySource, Fact};
+use codeco_protocol::gossip::{AppEnergy, EnergyFact, EnergySource, Fact, FactKey};
 use codeco_protocol::units::{BootTime, Micros, MilliCpu, MilliWatts};
 use codeco_protocol::wire::{self, WireMessage as _};
 use futures::FutureExt as _;
@@ -393,7 +393,7 @@ pub(super) fn energy(
             let shared = Arc::clone(&energy);
             let news = tokio::task::spawn_blocking(move || shared.look(runs, capacity));
             if let Some(fact) = news.await.map_err(|e| e.to_string())? {
-                member.commons.publish_fact("energy", Fact::Energy(Box::new(fact)));
+                member.commons.publish_fact(&FactKey::Energy, Fact::Energy(Box::new(fact)));
             }
             let range = energy.state.lock().unwrap_or_else(PoisonError::into_inner).told_range;
             if let Some((idle, full)) = range {

@@ -16,7 +16,7 @@ use codeco_actors::swm::actor::CoreMessage;
 use codeco_placement::advice::Advice;
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_protocol::api::EventType;
-use codeco_protocol::gossip::{Fact, LoadFact, ModelFact};
+use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::{Micros, WallTime};
 use futures::FutureExt as _;
@@ -115,7 +115,7 @@ fn load(
             // Reads of /proc and writes to the page cache: short, and nobody else has the lock.
             let news = meter.lock().unwrap_or_else(PoisonError::into_inner).look(wall_now(), &member);
             if let Some(fact) = news {
-                member.commons.publish_fact("load", Fact::Load(Box::new(fact)));
+                member.commons.publish_fact(&FactKey::Load, Fact::Load(Box::new(fact)));
             }
             Ok(())
         }
@@ -187,7 +187,7 @@ fn pdlc(
             } else {
                 // Another one speaks for this cluster.
                 member.commons.publish(|state| {
-                    state.remove("gate");
+                    state.remove(&FactKey::Gate);
                 });
             }
             Ok(())
@@ -204,7 +204,7 @@ fn advise(judge: &mut Judge, model: Option<&ModelFact>, member: &Member, good_fo
     for (kind, message) in judge.observe(now, &seen, model) {
         tell(member, kind, message);
     }
-    member.commons.publish_fact("gate", Fact::Gate(Box::new(judge.fact())));
+    member.commons.publish_fact(&FactKey::Gate, Fact::Gate(Box::new(judge.fact())));
     let peaks = judge.peaks(now);
     Advice {
         model: judge.label(),
@@ -225,7 +225,7 @@ fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
         })
         .collect()
     });
-    if let Some(Fact::Load(fact)) = commons.own_fact("load") {
+    if let Some(Fact::Load(fact)) = commons.own_fact(&FactKey::Load) {
         told.push((commons.own.id, member.name.clone(), *fact));
     }
     told

@@ -14,6 +14,7 @@ mod swm;
 mod watch;
 mod workloads;
 
+use codeco_protocol::gossip::FactKey;
 use std::ffi::OsString;
 use std::fs::File;
 use std::path::Path;
@@ -469,7 +470,7 @@ fn mdm(
             if looks {
                 let host =
                     tokio::task::spawn_blocking(move || looker.look()).await.map_err(|e| e.to_string())?;
-                member.commons.publish_fact("host", Fact::Host(Box::new(host)));
+                member.commons.publish_fact(&FactKey::Host, Fact::Host(Box::new(host)));
             }
             Ok(())
         }

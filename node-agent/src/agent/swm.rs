@@ -15,12 +15,12 @@ use codeco_placement::election::elector::{
     Elector, ElectorConfig, ElectorInput, ElectorNote, ElectorOutput, founding,
 };
 use codeco_placement::election::electorate::{Electorate, Voter};
-use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput, LeadRecord, Mandate};
+use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Upkeep};
 use codeco_placement::telling::{CopiesTold, Gist, RunWords, brake_fact, cluster_fact, electorate_fact};
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::{ARCH_LABEL, architecture};
-use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::NodeFacts;
@@ -107,9 +107,7 @@ pub(super) fn restore_elector(
 
 /// Sets aside votes and applications that an earlier member has left in the folder. The ledger stays: it knows what to stop.
 pub(super) fn set_journals_aside(folder: &std::path::Path) -> std::io::Result<()> {
-    for name in
-        [ELECTION_JOURNAL, LEAD_JOURNAL, "home.journal"].into_iter().filter(|name| folder.join(name).exists())
-    {
+    for name in [ELECTION_JOURNAL, "home.journal"].into_iter().filter(|name| folder.join(name).exists()) {
         std::fs::rename(folder.join(name), folder.join(format!("{name}.former")))?;
     }
     Ok(())
@@ -326,9 +324,9 @@ impl Effects<Elector> for ElectorEffects {
                     office.set(None);
                 }
                 self.member.commons.publish(|state| {
-                    state.retain("cluster", &|_| false);
-                    state.retain("electorate", &|_| false);
-                    state.retain("brake", &|_| false);
+                    for key in &FactKey::OF_A_LEAD {
+                        state.remove(key);
+                    }
                 });
             }
         }
@@ -382,15 +380,15 @@ impl ElectorEffects {
             office.set(Some(&fact).filter(|fact| fact.ready));
         }
         let commons = &self.member.commons;
-        let before = commons.own_fact("cluster");
+        let before = commons.own_fact(&FactKey::Cluster);
         let known = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
-        commons.publish_fact("cluster", Fact::Cluster(Box::new(fact)));
+        commons.publish_fact(&FactKey::Cluster, Fact::Cluster(Box::new(fact)));
         if !known {
             // Nobody has a lead before he hears of it.
             commons.tell_now();
         }
         let Some(fact) = electorate_fact(lead, elector, now) else { return };
-        self.member.commons.publish_fact("electorate", Fact::Electorate(Box::new(fact)));
+        self.member.commons.publish_fact(&FactKey::Electorate, Fact::Electorate(Box::new(fact)));
         self.publish_brake(lead);
     }
 
@@ -399,7 +397,7 @@ impl ElectorEffects {
         let Some(brake) = lead.brake() else {
             if braked.take().is_some() {
                 self.member.commons.publish(|state| {
-                    state.retain("brake", &|_| false);
+                    state.remove(&FactKey::Brake);
                 });
             }
             return;
@@ -410,7 +408,7 @@ impl ElectorEffects {
         };
         *braked = Some((brake.since, since));
         let fact = brake_fact(lead, brake.missing, brake.held, since);
-        self.member.commons.publish_fact("brake", Fact::Brake(Box::new(fact)));
+        self.member.commons.publish_fact(&FactKey::Brake, Fact::Brake(Box::new(fact)));
     }
 }
 

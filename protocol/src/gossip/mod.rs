@@ -6,6 +6,7 @@ mod delta;
 mod energy;
 mod facts;
 mod homes;
+mod key;
 mod learning;
 mod message;
 
@@ -16,6 +17,7 @@ pub use facts::{
     ReplicaFact, ReplicaState, VoterFact,
 };
 pub use homes::{ApiTokenFact, AppFact};
+pub use key::{FactKey, FactScope};
 pub use learning::{
     ARTEFACT_MAX, GateFact, GateState, HORIZON, LearningError, LoadFact, LoadSeries, LossPpm, ModelFact,
     WHOLE, WINDOW, Weights,

@@ -2,7 +2,7 @@
 
 use codeco_membership::spread::talk::{Known as _, Outgoing};
 use codeco_membership::{MembershipInput, Parting, StateError};
-use codeco_protocol::gossip::{Fact, GossipMessage};
+use codeco_protocol::gossip::{Fact, FactKey, GossipMessage};
 use codeco_protocol::ids::Identity;
 
 use super::links::LOOK_AFTER;
@@ -231,7 +231,7 @@ impl World {
         let now = self.read_clock(at);
         let Some(process) = &mut self.machines[at].process else { return };
         let fact = Fact::Member(Box::new(process.fact.clone()));
-        if process.knowledge.publish_fact(now, "member", fact) {
+        if process.knowledge.publish_fact(now, &FactKey::Member, fact) {
             self.plan_tell(at);
         }
     }

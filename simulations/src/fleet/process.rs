@@ -17,7 +17,7 @@ use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
 use codeco_placement::telling::{AppGist, CopiesTold, Gist};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{Delta, Fact, Hint, Mark, MemberFact, SealedDelta};
+use codeco_protocol::gossip::{Delta, Fact, FactKey, Hint, Mark, MemberFact, SealedDelta};
 use codeco_protocol::ids::{AppUid, ClusterName, Identity, MemberId, Role};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
@@ -125,7 +125,7 @@ impl Knowledge {
         news
     }
 
-    pub(crate) fn publish_fact(&mut self, now: BootTime, key: &str, fact: Fact) -> bool {
+    pub(crate) fn publish_fact(&mut self, now: BootTime, key: &FactKey, fact: Fact) -> bool {
         self.publish(now, |state| {
             state.set(key, fact);
         })
@@ -143,7 +143,7 @@ impl Knowledge {
         self.hurried.may_hurry(now, self.size) && self.tell_now()
     }
 
-    pub(crate) fn own_fact(&self, key: &str) -> Option<Fact> {
+    pub(crate) fn own_fact(&self, key: &FactKey) -> Option<Fact> {
         self.state.borrow().fact(key).cloned()
     }
 

@@ -13,7 +13,7 @@ use codeco_membership::spread::passing::Asking;
 use codeco_membership::spread::talk::{Known, Outgoing, Talk};
 use codeco_membership::{OwnState, Signer, StateError, View, Views};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{Fact, GossipMessage, Hint, Mark, SealedDelta};
+use codeco_protocol::gossip::{Fact, FactKey, GossipMessage, Hint, Mark, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -24,7 +24,7 @@ use crate::engine::wheel::Queue;
 /// Until all have said what they know, and then between two changes.
 const PAUSE: Micros = Micros::from_secs(2);
 /// What is changed: any fact would do.
-const FACT: &str = "dialable";
+const FACT: &FactKey = &FactKey::Dialable;
 /// A stream that has just spoken does not do so again before this.
 const BREATH: Micros = Micros::from_millis(1);
 

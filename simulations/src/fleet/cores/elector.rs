@@ -3,7 +3,7 @@
 use codeco_placement::election::elector::{ElectorInput, ElectorNote, ElectorOutput};
 use codeco_placement::lead::{LeadNote, LeadOutput};
 use codeco_placement::telling::{Gist, brake_fact, cluster_fact, electorate_fact};
-use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::NodeName;
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::units::{Micros, WallTime};
@@ -186,8 +186,8 @@ impl World {
         let Some(lead) = elector.in_office() else {
             if process.gist.take().is_some() {
                 process.knowledge.publish(now, |state| {
-                    for key in ["cluster", "electorate", "brake"] {
-                        state.retain(key, &|_| false);
+                    for key in &FactKey::OF_A_LEAD {
+                        state.remove(key);
                     }
                 });
                 self.plan_tell(at);
@@ -205,20 +205,20 @@ impl World {
         let cluster = &self.clusters[node.cluster];
         let name: &NodeName = &node.ledger.name;
         let fact = cluster_fact(cluster, name, &node.cluster_labels, lead);
-        let before = process.knowledge.own_fact("cluster");
+        let before = process.knowledge.own_fact(&FactKey::Cluster);
         let known = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
-        process.knowledge.publish_fact(now, "cluster", Fact::Cluster(Box::new(fact)));
+        process.knowledge.publish_fact(now, &FactKey::Cluster, Fact::Cluster(Box::new(fact)));
         if let Some(fact) = electorate_fact(lead, elector, now) {
-            process.knowledge.publish_fact(now, "electorate", Fact::Electorate(Box::new(fact)));
+            process.knowledge.publish_fact(now, &FactKey::Electorate, Fact::Electorate(Box::new(fact)));
         }
         match lead.brake() {
             Some(brake) => {
                 let fact = brake_fact(lead, brake.missing, brake.held, WallTime(brake.since.0 / 1_000));
-                process.knowledge.publish_fact(now, "brake", Fact::Brake(Box::new(fact)));
+                process.knowledge.publish_fact(now, &FactKey::Brake, Fact::Brake(Box::new(fact)));
             }
             None => {
                 process.knowledge.publish(now, |state| {
-                    state.retain("brake", &|_| false);
+                    state.remove(&FactKey::Brake);
                 });
             }
         }

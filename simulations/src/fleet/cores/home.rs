@@ -2,7 +2,7 @@
 
 use codeco_placement::home::{HomeInput, HomeNote, HomeOutput, HomeRecord};
 use codeco_placement::telling::{app_facts, apps_told};
-use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::messages::ControlMessage;
 
 use super::super::disks::Written;
@@ -134,10 +134,10 @@ impl World {
         let facts = app_facts(home, |uid| told.get(uid) != apps.get(uid));
         process.knowledge.publish(now, |state| {
             for uid in told.keys().filter(|uid| !apps.contains_key(uid)) {
-                state.remove(&format!("app/{uid}"));
+                state.remove(&FactKey::App(*uid));
             }
             for fact in facts {
-                state.set(&format!("app/{}", fact.uid), Fact::App(Box::new(fact)));
+                state.set(&FactKey::App(fact.uid), Fact::App(Box::new(fact)));
             }
         });
         if process.knowledge.tell_soon(now) {

@@ -1,7 +1,7 @@
 //! A node's ledger.
 
 use codeco_placement::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
-use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::messages::{ControlMessage, NodeFacts};
 use codeco_protocol::units::{BootTime, MilliCpu};
 
@@ -188,7 +188,7 @@ impl World {
         process.fact.node = Some(NodeFacts { round_trips: Vec::new(), coordinate: None, ..ledger.facts() });
         let copies = process.copies.news(ledger, |_, _| None);
         let fact = Fact::Member(Box::new(process.fact.clone()));
-        process.knowledge.publish_fact(now, "member", fact);
+        process.knowledge.publish_fact(now, &FactKey::Member, fact);
         let news = process.knowledge.publish(now, |state| process.copies.publish(state, copies));
         let hurry = news || was_ready != ready;
         let told = hurry && process.knowledge.tell_soon(now);

@@ -1,0 +1,115 @@
+//! Keys of facts. On the wire a key is text, so a member stores and passes on keys that it does not know.
+
+use std::borrow::Cow;
+
+use crate::ids::{AppUid, ReplicaId};
+
+/// The members whose decisions depend on a fact.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FactScope {
+    /// It describes its owner and is read on demand: a change wakes no core.
+    Member,
+    /// Homes and leads decide by it: a change wakes them.
+    Fleet,
+}
+
+/// Defines each key with its text and its scope in one row, so that a new key cannot lack either.
+macro_rules! fact_keys {
+    ($($(#[$doc:meta])* $name:ident = $text:literal, $scope:ident;)*) => {
+        /// Key of a fact in its owner's map.
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub enum FactKey {
+            $($(#[$doc])* $name,)*
+            /// An application that the member is the home of, or keeps a backup of.
+            App(AppUid),
+            /// A copy on the member's node.
+            Replica(ReplicaId),
+        }
+
+        impl FactKey {
+            /// The key on the wire. Signatures cover it, so it never changes.
+            #[must_use]
+            pub fn text(&self) -> Cow<'static, str> {
+                match self {
+                    $(Self::$name => $text.into(),)*
+                    Self::App(uid) => format!("app/{uid}").into(),
+                    Self::Replica(id) => format!("replica/{}/{}-{}", id.app, id.service, id.index).into(),
+                }
+            }
+        }
+
+        impl FactScope {
+            /// Scope of a received key. An unknown key counts as `Fleet`: a needless wake-up does no harm.
+            #[must_use]
+            pub fn of(key: &str) -> Self {
+                match key {
+                    $($text => Self::$scope,)*
+                    _ if key.starts_with("replica/") => Self::Member,
+                    _ => Self::Fleet,
+                }
+            }
+        }
+    };
+}
+
+fact_keys! {
+    /// Name, address and readiness of the member.
+    Member = "member", Member;
+    /// The member's certificate.
+    Certificate = "certificate", Member;
+    /// Address of the member's HTTP API.
+    Api = "api", Member;
+    /// Hashes of the API tokens that a hub has issued.
+    ApiTokens = "api-tokens", Fleet;
+    /// Set to `false` by a member that other clusters cannot dial.
+    Dialable = "dialable", Member;
+    /// Properties of a node's host.
+    Host = "host", Member;
+    /// A node's load.
+    Load = "load", Member;
+    /// A node's energy use.
+    Energy = "energy", Member;
+    /// A lead's summary of its cluster.
+    Cluster = "cluster", Fleet;
+    /// The voters of a lead's cluster.
+    Electorate = "electorate", Fleet;
+    /// A lead's brake, while it is engaged.
+    Brake = "brake", Fleet;
+    /// State of a lead's forecast gate.
+    Gate = "gate", Member;
+    /// The forecast model that a hub has published.
+    Model = "model", Fleet;
+    /// Training status of a hub's learner.
+    Learner = "learner", Fleet;
+}
+
+impl FactKey {
+    /// The facts that a member withdraws when it stops leading.
+    pub const OF_A_LEAD: [Self; 3] = [Self::Cluster, Self::Electorate, Self::Brake];
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::ServiceName;
+
+    #[test]
+    fn keys_have_the_texts_of_released_versions_and_only_those_that_cores_read_wake_them() {
+        use FactKey::*;
+        let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("db").unwrap(), index: 2 };
+        let of_member = [Member, Certificate, Api, Dialable, Host, Load, Energy, Gate, Replica(replica)];
+        let of_fleet = [ApiTokens, Cluster, Electorate, Brake, Model, Learner, App(AppUid(1))];
+        let uid = "00000000-0000-0000-0000-000000000001";
+        assert_eq!(
+            of_member.each_ref().map(FactKey::text).join(" "),
+            format!("member certificate api dialable host load energy gate replica/{uid}/db-2")
+        );
+        assert_eq!(
+            of_fleet.each_ref().map(FactKey::text).join(" "),
+            format!("api-tokens cluster electorate brake model learner app/{uid}")
+        );
+        assert_eq!(of_member.map(|key| FactScope::of(&key.text())), [FactScope::Member; 9]);
+        assert_eq!(of_fleet.map(|key| FactScope::of(&key.text())), [FactScope::Fleet; 7]);
+        assert_eq!(FactScope::of("of-a-later-version"), FactScope::Fleet);
+    }
+}
