@@ -4,7 +4,7 @@ use codeco_simulations::schedules::{run, run_seeds};
 
 #[test]
 fn schedules_of_a_hundred_seeds_break_no_invariant_and_meet_every_fault() {
-    let batch = run_seeds(0..100, 2).unwrap_or_else(|failure| panic!("{failure}"));
+    let batch = run_seeds(0..100, 2, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(batch.counts.missing(), Vec::<&str>::new(), "nothing is proven about what never happened");
 }
 
@@ -41,8 +41,8 @@ fn schedules_with_rare_meetings_of_chores_and_faults_break_no_invariant() {
 
 #[test]
 fn schedules_of_the_same_seeds_are_the_same_whatever_the_number_of_threads() {
-    let alone = run_seeds(200..204, 1).unwrap_or_else(|failure| panic!("{failure}"));
-    let shared = run_seeds(200..204, 3).unwrap_or_else(|failure| panic!("{failure}"));
+    let alone = run_seeds(200..204, 1, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
+    let shared = run_seeds(200..204, 3, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(alone, shared);
 }
 

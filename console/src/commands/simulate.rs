@@ -1,5 +1,7 @@
 //! `codeco simulate`.
 
+mod schedules;
+
 use std::io::{IsTerminal as _, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -125,9 +127,13 @@ impl SimulateArgs {
             for (name, about) in builtin() {
                 writeln!(session.stdout, "{name:<26} {about}")?;
             }
+            writeln!(session.stdout, "{:<26} {}", schedules::NAME, schedules::ABOUT)?;
             return Ok(());
         }
         let name = self.scenario.clone().unwrap_or_default();
+        if name == schedules::NAME && !Path::new(&name).is_file() {
+            return schedules::run(&self, session);
+        }
         let mut scenario = read(&name)?;
         if let Some(nodes) = self.nodes {
             let nodes = usize::try_from(nodes).unwrap_or(usize::MAX);
@@ -138,6 +144,11 @@ impl SimulateArgs {
             Some(seeds) => self.many(session, &name, &scenario, seeds.clone()),
             None => self.one(session, &name, &scenario, self.seed.unwrap_or(1)),
         }
+    }
+
+    fn jobs(&self) -> usize {
+        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        self.jobs.map_or(cores, usize::from)
     }
 
     fn one(
@@ -170,8 +181,6 @@ impl SimulateArgs {
         scenario: &Scenario,
         seeds: Range<u64>,
     ) -> Result<(), Failure> {
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let jobs = self.jobs.map_or(cores, usize::from);
         let (began, shown) = (Instant::now(), Mutex::new(Instant::now()));
         let (total, is_terminal) = (seeds.end - seeds.start, std::io::stderr().is_terminal());
         let progress = |progress: Progress| {
@@ -182,7 +191,7 @@ impl SimulateArgs {
             }
         };
         let playing = Playing::default();
-        let played = run_seeds(scenario, seeds.clone(), jobs, playing, &progress);
+        let played = run_seeds(scenario, seeds.clone(), self.jobs(), playing, &progress);
         if is_terminal {
             writeln!(session.stderr)?;
         }

@@ -51,7 +51,7 @@ fn main() -> ExitCode {
     let threads = arguments.threads.unwrap_or(cores);
     let number = arguments.seeds.end - arguments.seeds.start;
     let began = Instant::now();
-    match run_seeds(arguments.seeds, threads) {
+    match run_seeds(arguments.seeds, threads, &|_| {}) {
         Ok(batch) => {
             let seconds = began.elapsed().as_secs_f64();
             print!("{}", batch.counts);

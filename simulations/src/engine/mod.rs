@@ -4,6 +4,7 @@ pub(crate) mod clock;
 pub(crate) mod invariant;
 pub(crate) mod log;
 pub(crate) mod memory;
+pub(crate) mod queue;
 pub(crate) mod replay;
 pub(crate) mod runtime;
-pub(crate) mod wheel;
+pub(crate) mod seeds;

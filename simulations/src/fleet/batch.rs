@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::counts::Counts;
 use super::kpis::Figure;
 use super::run::{Failure, Playing, Settled, run};
 use super::scenario::Scenario;
 use crate::engine::log::fold;
+use crate::engine::seeds::run_all;
 
 /// What many runs were like.
 #[derive(Debug, Clone, Default)]
@@ -89,35 +89,18 @@ pub fn run_seeds(
     playing: Playing,
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Batch, Box<Failure>> {
-    let next = AtomicU64::new(seeds.start);
-    let failed = AtomicBool::new(false);
-    let results = Mutex::new((Vec::new(), Progress::default()));
-    let lock = || results.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    std::thread::scope(|scope| {
-        for _ in 0..jobs.max(1) {
-            scope.spawn(|| {
-                while !failed.load(Ordering::Relaxed) {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end {
-                        return;
-                    }
-                    let outcome = run(scenario, seed, playing);
-                    failed.fetch_or(outcome.is_err(), Ordering::Relaxed);
-                    let mut results = lock();
-                    results.1.done += 1;
-                    results.1.played_s += outcome.as_ref().map_or(0.0, |outcome| outcome.played_s);
-                    progress(results.1);
-                    results.0.push((seed, outcome));
-                }
-            });
-        }
-    });
-    let mut outcomes = std::mem::take(&mut lock().0);
-    outcomes.sort_by_key(|(seed, _)| *seed);
+    let total = Mutex::new(Progress::default());
+    let outcomes = run_all(seeds, jobs, |seed| {
+        let outcome = run(scenario, seed, playing);
+        let mut total = total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        total.done += 1;
+        total.played_s += outcome.as_ref().map_or(0.0, |outcome| outcome.played_s);
+        progress(*total);
+        outcome
+    })?;
     let mut batch = Batch::default();
     let mut slowest = 0.0;
     for (seed, outcome) in outcomes {
-        let outcome = outcome?;
         batch.counts.add(&outcome.counts);
         batch.digest = fold(batch.digest, &outcome.digest.to_le_bytes());
         batch.played_s += outcome.played_s;

@@ -30,8 +30,8 @@ use super::topology::ways;
 use crate::engine::clock::Clock;
 use crate::engine::invariant::Violation;
 use crate::engine::log::EventLog;
+use crate::engine::queue::Queue;
 use crate::engine::runtime::Runtime;
-use crate::engine::wheel::Queue;
 
 /// Something that happens at one point of true time. Numbers of lives and links make events of the dead void.
 #[derive(Debug)]

@@ -19,7 +19,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::scenarios::{PATIENCE, seconds};
 use super::world::{DELAY, World};
-use crate::engine::wheel::Queue;
+use crate::engine::queue::Queue;
 
 /// Until all have said what they know, and then between two changes.
 const PAUSE: Micros = Micros::from_secs(2);

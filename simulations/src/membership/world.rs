@@ -12,7 +12,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::links::Links;
 use super::rumors::{Rumors, Said};
-use crate::engine::wheel::Queue;
+use crate::engine::queue::Queue;
 
 /// A connection notices a silent peer after this long.
 const IDLE: Micros = Micros::from_secs(5);

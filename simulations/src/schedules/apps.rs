@@ -11,7 +11,7 @@ use codeco_protocol::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, Res
 
 use crate::engine::invariant::Violation;
 use crate::schedules::chores::Chore;
-use crate::schedules::queue::Event;
+use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
 /// Names in use: few, so that deleted applications come back under another uid.

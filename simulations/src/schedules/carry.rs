@@ -11,7 +11,7 @@ use codeco_protocol::messages::ControlMessage;
 
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::fleet::invariants::{check_links, check_promises, check_reservations};
-use crate::schedules::queue::Event;
+use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
 /// Share of steps amid whose outputs the process dies, while faults last.
@@ -59,7 +59,7 @@ impl World {
         if host.tick_at.is_none_or(|known| at < known) {
             let life = host.life;
             self.nodes[node].tick_at = Some(at);
-            self.queue.push(at, Event::LedgerTick { node, life });
+            self.queue.push(at, Box::new(Event::LedgerTick { node, life }));
         }
     }
 
@@ -102,7 +102,7 @@ impl World {
                 LedgerOutput::LeaseUntil(until) => {
                     self.nodes[node].runtime.lease(until);
                     let (at, boot) = (self.clocks[node].when(until), self.nodes[node].boot);
-                    self.queue.push(at, Event::GuardFires { node, boot });
+                    self.queue.push(at, Box::new(Event::GuardFires { node, boot }));
                 }
                 LedgerOutput::Note(note) => {
                     self.log.line(self.now, format_args!("{:?} notes {note:?}", self.nodes[node].config.id));
@@ -172,7 +172,7 @@ impl World {
         if host.tick_at.is_none_or(|known| at < known) {
             let life = host.life;
             self.electors[node].tick_at = Some(at);
-            self.queue.push(at, Event::ElectorTick { node, life });
+            self.queue.push(at, Box::new(Event::ElectorTick { node, life }));
         }
         Ok(())
     }
@@ -329,7 +329,7 @@ impl World {
         let at = self.clocks[self.home_machine()].when(home.next_tick(now)).max(self.now + 1_000);
         if self.home.tick_at.is_none_or(|known| at < known) {
             self.home.tick_at = Some(at);
-            self.queue.push(at, Event::HomeTick { life: self.home.life });
+            self.queue.push(at, Box::new(Event::HomeTick { life: self.home.life }));
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use codeco_protocol::units::Micros;
 use codeco_protocol::workload::Workload;
 
 use crate::engine::invariant::Violation;
-use crate::schedules::queue::Event;
+use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
 /// The lease of nodes before or after [`Chore::ChangedLease`].
@@ -200,7 +200,7 @@ impl World {
     fn switch_off(&mut self, cluster: usize) -> Result<(), Violation> {
         for node in self.nodes_of(cluster) {
             self.reboot(node)?;
-            self.queue.drop_messages_of(self.nodes[node].config.id);
+            self.drop_messages_of(self.nodes[node].config.id);
         }
         Ok(())
     }

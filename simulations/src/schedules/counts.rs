@@ -16,6 +16,12 @@ macro_rules! counts {
                 $(self.$name += other.$name;)*
             }
 
+            /// Each count with its label.
+            #[must_use]
+            pub fn lines(&self) -> Vec<(&'static str, u64)> {
+                vec![$(($label, self.$name),)*]
+            }
+
             /// Labels of what never happened. A set of runs in which something never happened proves nothing about it.
             #[must_use]
             pub fn missing(&self) -> Vec<&'static str> {

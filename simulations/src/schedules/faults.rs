@@ -8,7 +8,7 @@ use codeco_protocol::units::{Bytes, MilliCpu};
 
 use crate::engine::clock::Clock;
 use crate::engine::invariant::Violation;
-use crate::schedules::queue::Event;
+use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
 impl World {
@@ -49,7 +49,7 @@ impl World {
         self.counts.reboots += 1;
         self.log.line(self.now, format_args!("{:?} reboots", self.nodes[node].config.id));
         self.nodes[node].runtime.reboot();
-        self.queue.drop_stops_on(node);
+        self.queue.retain(|event| !matches!(**event, Event::ProcessStops { node: on, .. } if on == node));
         self.nodes[node].boot += 1;
         self.crash_agent(node)?;
         self.crash_elector(node)?;

@@ -106,7 +106,7 @@ impl World {
         }
         self.counts.restored_homes += 1;
         self.crash_home()?;
-        self.queue.drop_messages_of(self.home.config.id);
+        self.drop_messages_of(self.home.config.id);
         self.home.disk = self.chores.backup.take().unwrap_or_default();
         self.home.told.clear();
         self.chores.went_back = true;

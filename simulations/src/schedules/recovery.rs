@@ -11,8 +11,8 @@ use codeco_protocol::workload::Workload;
 
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::State;
+use crate::schedules::event::Event;
 use crate::schedules::hosts::ElectorHost;
-use crate::schedules::queue::Event;
 use crate::schedules::world::World;
 
 impl World {

@@ -6,7 +6,7 @@ use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::{EventLog, fold};
 use crate::schedules::chores::Chore;
 use crate::schedules::counts::Counts;
-use crate::schedules::queue::Event;
+use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
 /// Span within which everything must have converged once faults have stopped. Messages on their way, processes that
@@ -32,7 +32,7 @@ pub struct Outcome {
 
 /// How a run failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("seed {seed}: {violation}\nlast events:\n{}\nreplay: cargo run --release -p codeco-simulations --bin schedules -- --seed {seed} --trace", .tail.join("\n"))]
+#[error("seed {seed}: {violation}\nlast events:\n{}\nreplay: codeco simulate schedules --seed {seed} --trace", .tail.join("\n"))]
 pub struct Failure {
     /// Which run.
     pub seed: u64,
@@ -74,10 +74,10 @@ fn play(world: &mut World) -> Result<u64, Violation> {
     let mut faults_end = world.rng.u64(8_000_000..30_000_000) + world.chores.slack();
     world.begin(faults_end);
     let mut settled = 0;
-    while let Some((at, event)) = world.queue.pop() {
+    while let Some((at, event)) = world.queue.pop(u64::MAX) {
         world.now = at;
-        let inspect = matches!(event, Event::Inspect);
-        world.handle(event)?;
+        let inspect = matches!(*event, Event::Inspect);
+        world.handle(*event)?;
         if !inspect {
             continue;
         }

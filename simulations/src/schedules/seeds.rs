@@ -1,11 +1,12 @@
 //! Many schedules, on several threads.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::engine::log::fold;
+use crate::engine::seeds::run_all;
 use crate::schedules::counts::Counts;
-use crate::schedules::schedule::{Failure, Outcome, search};
+use crate::schedules::schedule::{Failure, search};
 
 /// What many schedules came to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,37 +19,23 @@ pub struct Batch {
     pub slowest: (u64, u64),
 }
 
-/// Plays all `seeds` on `threads` threads.
+/// Runs all `seeds` on `threads` threads. `progress` gets the number of finished runs after each one.
 ///
 /// # Errors
 /// The [`Failure`] of the lowest seed among those that failed before all threads had stopped.
-pub fn run_seeds(seeds: Range<u64>, threads: usize) -> Result<Batch, Box<Failure>> {
-    let next = AtomicU64::new(seeds.start);
-    let failed = AtomicBool::new(false);
-    let mut results: Vec<(u64, Result<Outcome, Box<Failure>>)> = std::thread::scope(|scope| {
-        let worker = || {
-            let mut mine = Vec::new();
-            while !failed.load(Ordering::Relaxed) {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= seeds.end {
-                    break;
-                }
-                let result = search(seed);
-                failed.fetch_or(result.is_err(), Ordering::Relaxed);
-                mine.push((seed, result));
-            }
-            mine
-        };
-        let workers: Vec<_> = (0..threads.max(1)).map(|_| scope.spawn(worker)).collect();
-        workers
-            .into_iter()
-            .flat_map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
-    });
-    results.sort_by_key(|(seed, _)| *seed);
+pub fn run_seeds(
+    seeds: Range<u64>,
+    threads: usize,
+    progress: &(dyn Fn(u64) + Sync),
+) -> Result<Batch, Box<Failure>> {
+    let done = AtomicU64::new(0);
+    let outcomes = run_all(seeds, threads, |seed| {
+        let outcome = search(seed);
+        progress(done.fetch_add(1, Ordering::Relaxed) + 1);
+        outcome
+    })?;
     let mut batch = Batch { counts: Counts::default(), digest: 0, slowest: (0, 0) };
-    for (seed, result) in results {
-        let outcome = result?;
+    for (seed, outcome) in outcomes {
         batch.counts.add(&outcome.counts);
         batch.digest = fold(batch.digest, &outcome.digest.to_le_bytes());
         batch.slowest = batch.slowest.max((outcome.converged_after_us, seed));

@@ -18,15 +18,16 @@ use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu};
 use crate::engine::clock::Clock;
 use crate::engine::invariant::Violation;
 use crate::engine::log::EventLog;
+use crate::engine::queue::Queue;
 use crate::engine::runtime::{Runtime, State};
 use crate::schedules::apps::Users;
 use crate::schedules::chores::Chores;
 use crate::schedules::counts::Counts;
+use crate::schedules::event::Event;
 use crate::schedules::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member};
 use crate::schedules::network::Network;
 use crate::schedules::oracle::Oracle;
 use crate::schedules::peer::Peer;
-use crate::schedules::queue::{Event, Queue};
 
 /// Age from which a summary no longer shows that its lead can be reached.
 const SUMMARY_AGE_MAX: u64 = 3_000_000;
@@ -34,7 +35,8 @@ const SUMMARY_AGE_MAX: u64 = 3_000_000;
 pub(crate) struct World {
     pub(crate) rng: fastrand::Rng,
     pub(crate) now: u64,
-    pub(crate) queue: Queue,
+    /// Boxed, because a message is large and the queue moves its entries.
+    pub(crate) queue: Queue<Box<Event>>,
     pub(crate) log: EventLog,
     pub(crate) network: Network,
     pub(crate) clocks: Vec<Clock>,
@@ -96,7 +98,7 @@ impl World {
             network: Network::new(&mut rng),
             rng,
             now: 0,
-            queue: Queue::default(),
+            queue: Queue::new(),
             log,
             clocks,
             nodes,
@@ -131,7 +133,7 @@ impl World {
     }
 
     pub(crate) fn after(&mut self, span: u64, event: Event) {
-        self.queue.push(self.now + span, event);
+        self.queue.push(self.now + span, Box::new(event));
     }
 
     /// The machine of the home: the last one.
@@ -452,5 +454,14 @@ fn node_host(number: u32, cluster: u32, lease: LeaseConfig, rng: &mut fastrand::
         tick_at: None,
         told: std::collections::BTreeSet::new(),
         heard: Term::default(),
+    }
+}
+
+impl World {
+    /// Drops the messages in flight from and to `member`.
+    pub(crate) fn drop_messages_of(&mut self, member: MemberId) {
+        self.queue.retain(
+            |event| !matches!(**event, Event::Deliver { from, to, .. } if [from, to].contains(&member)),
+        );
     }
 }

@@ -1,6 +1,4 @@
-//! What happens next: events ordered by time, then by the order in which they were made.
-
-use std::collections::BTreeMap;
+//! The events of a schedule.
 
 use codeco_placement::election::electorate::Electorate;
 use codeco_placement::home::ClusterFacts;
@@ -89,33 +87,4 @@ pub(crate) enum Event {
     },
     FaultsEnd,
     Inspect,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Queue {
-    /// Boxed, because a message is large and the tree moves its values.
-    events: BTreeMap<(u64, u64), Box<Event>>,
-    made: u64,
-}
-
-impl Queue {
-    pub(crate) fn push(&mut self, at: u64, event: Event) {
-        self.made += 1;
-        self.events.insert((at, self.made), Box::new(event));
-    }
-
-    pub(crate) fn drop_messages_of(&mut self, member: MemberId) {
-        self.events.retain(
-            |_, event| !matches!(&**event, Event::Deliver { from, to, .. } if [*from, *to].contains(&member)),
-        );
-    }
-
-    pub(crate) fn drop_stops_on(&mut self, machine: usize) {
-        self.events
-            .retain(|_, event| !matches!(&**event, Event::ProcessStops { node, .. } if *node == machine));
-    }
-
-    pub(crate) fn pop(&mut self) -> Option<(u64, Event)> {
-        self.events.pop_first().map(|((at, _), event)| (at, *event))
-    }
 }

@@ -76,6 +76,14 @@ impl<T> Queue<T> {
         self.put(Entry { at, order: self.made, event });
     }
 
+    /// Cancels the events for which `keep` returns `false`.
+    pub(crate) fn retain(&mut self, keep: impl Fn(&T) -> bool) {
+        self.present.retain(|Reverse(entry)| keep(&entry.event));
+        self.far.retain(|Reverse(entry)| keep(&entry.event));
+        self.wheel.iter_mut().for_each(|slot| slot.retain(|entry| keep(&entry.event)));
+        self.in_wheel = self.wheel.iter().map(Vec::len).sum();
+    }
+
     fn put(&mut self, entry: Entry<T>) {
         let slot = entry.slot();
         if slot <= self.slot {
@@ -141,7 +149,11 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(1);
         let (mut queue, mut map) = (Queue::new(), BTreeMap::new());
         let (mut now, mut made) = (0, 0_u64);
-        for _ in 0..20_000 {
+        for round in 0..20_000 {
+            if round % 1_000 == 0 {
+                queue.retain(|event| event % 3 != 0);
+                map.retain(|_, event| *event % 3 != 0);
+            }
             for _ in 0..rng.usize(..4) {
                 let longest = [10, 2_000, 400_000, 5_000_000][rng.usize(..4)];
                 let wait = rng.u64(..longest);

@@ -1,0 +1,78 @@
+//! `codeco simulate schedules`: the simulator's level that runs placement alone.
+
+use std::collections::BTreeMap;
+use std::io::{IsTerminal as _, Write as _};
+
+use codeco_protocol::api::codes;
+use codeco_simulations::schedules;
+use serde::Serialize;
+
+use super::{SimulateArgs, TAIL};
+use crate::failure::{ExitClass, Failure};
+use crate::session::Session;
+
+pub(super) const NAME: &str = "schedules";
+pub(super) const ABOUT: &str =
+    "Placement alone: crashes between any two steps; lost, repeated and late messages; restored disks";
+
+/// A short search may miss a kind of fault by chance. One with this many seeds must meet them all.
+const SEEDS_FOR_ALL_FAULTS: u64 = 1_000;
+
+/// The result as `-o json` and `-o yaml` print it.
+#[derive(Serialize)]
+struct Summary {
+    scenario: &'static str,
+    seeds: (u64, u64),
+    digest: String,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result<(), Failure> {
+    if arguments.nodes.is_some() || arguments.report.is_some() {
+        let message = "schedules have a fixed size and no plots: --nodes and --report do not apply";
+        return Err(Failure::new(ExitClass::Usage, codes::SCENARIO_INVALID, message)
+            .next("leave the option out, or run the scenario `chaos`"));
+    }
+    let seed = arguments.seed.unwrap_or(1);
+    let seeds = arguments.seeds.clone().unwrap_or(seed..seed.saturating_add(1));
+    let (total, is_terminal) = (seeds.end - seeds.start, std::io::stderr().is_terminal());
+    let progress = |done: u64| {
+        if is_terminal {
+            let end = if done == total { "\n" } else { "" };
+            let _ = write!(std::io::stderr(), "\r{done}/{total} seeds{end}");
+        }
+    };
+    let result = if arguments.seeds.is_some() {
+        schedules::run_seeds(seeds.clone(), arguments.jobs(), &progress).map(|all| (all.counts, all.digest))
+    } else {
+        schedules::run(seed, arguments.trace).map(|one| (one.counts, one.digest))
+    };
+    let (counts, digest) = result.map_err(|failure| violated(session, &failure))?;
+    let digest = format!("{digest:016x}");
+    if let Some(yaml) = arguments.output.yaml() {
+        let counts = counts.lines().into_iter().collect();
+        session.write_value(
+            &Summary { scenario: NAME, seeds: (seeds.start, seeds.end), digest, counts },
+            yaml,
+        )?;
+    } else {
+        writeln!(session.stdout, "{counts}{total} seeds, no promise broken; digest {digest}")?;
+    }
+    let missing = counts.missing();
+    if missing.is_empty() || total < SEEDS_FOR_ALL_FAULTS {
+        return Ok(());
+    }
+    let message = format!("never happened, so nothing is shown about it: {}", missing.join(", "));
+    Err(Failure::new(ExitClass::Error, codes::SIMULATION_SHOWS_NOTHING, message).next("run more seeds"))
+}
+
+fn violated(session: &mut Session<'_>, failure: &schedules::Failure) -> Failure {
+    for line in &failure.tail[failure.tail.len().saturating_sub(TAIL)..] {
+        // The failure is reported even if standard error is closed.
+        let _ = writeln!(session.stderr, "{line}");
+    }
+    let seed = failure.seed;
+    Failure::new(ExitClass::Error, codes::PROMISE_BROKEN, format!("seed {seed}: {}", failure.violation))
+        .about(format!("scenario/{NAME}"))
+        .next(format!("replay it: codeco simulate {NAME} --seed {seed} --trace"))
+}
