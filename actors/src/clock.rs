@@ -1,4 +1,4 @@
-//! Clocks, for shells only: cores are told the time.
+//! Clocks, for shells only: cores receive the time as an argument.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,14 +15,14 @@ pub fn boot_now() -> BootTime {
     BootTime(secs.saturating_mul(1_000_000).saturating_add(nanos / 1_000))
 }
 
-/// The wall clock, for people.
+/// The wall clock, for timestamps shown to users.
 #[must_use]
 pub fn wall_now() -> WallTime {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// When somebody wants to be woken; may be set earlier while he sleeps.
+/// A wake-up time that can be moved earlier while a task sleeps on it.
 #[derive(Debug, Default)]
 pub(crate) struct Alarm {
     at: AtomicU64,
@@ -36,7 +36,8 @@ impl Alarm {
         }
     }
 
-    /// Sleeps until it goes off, `least` at least and `most` at most; `false` if it was set earlier meanwhile.
+    /// Sleeps until the alarm time, clamped between `least` and `most`. Returns `false` if the alarm was
+    /// moved earlier meanwhile.
     pub(crate) async fn goes_off(&self, least: Duration, most: Duration) -> bool {
         let due = self.at.load(Ordering::Acquire);
         let wait = Duration::from_micros(due.saturating_sub(boot_now().0)).clamp(least, most);

@@ -1,4 +1,4 @@
-//! What private readers of this crate make of arbitrary bytes: doors for `codeco-fuzz`, and for nobody else.
+//! Entry points that expose this crate's private parsers to `codeco-fuzz`. Not for any other use.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ pub use codeco_session::hostile::{
     samples as session_samples, session_answer, session_frame, session_request,
 };
 
-/// The records of a journal of that content, and how much of it checks.
+/// Returns the records of a journal with this content, and the length of its valid part.
 ///
 /// # Errors
 /// [`JournalError`].

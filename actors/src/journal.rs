@@ -1,12 +1,13 @@
-//! Journals: what must survive a crash, on disk before it is answered.
+//! Journals: append-only files for state that must survive a crash. Records are synced before any reply is
+//! sent.
 //!
-//! A file begins with a header {magic, format, writer}. Then follow batches {length, CRC-32, payload}, one per call of
-//! [`Journal::append`], each synced before the call returns. At most one batch can be torn by a crash, and only at
-//! the end: it is cut off when the file is opened. Anything else that does not check is corruption: the file is left
-//! untouched and opening fails, because going on would break promises.
+//! A file begins with a header {magic, format, writer}. Then follow batches {length, CRC-32, payload}, one
+//! per call of [`Journal::append`], each synced before the call returns. A crash can tear only the last
+//! batch, which is cut off when the file is opened. Any other damage is corruption: opening fails and the
+//! file is left untouched, because continuing would break promises made to other members.
 //!
-//! The payload of a batch is a sequence of frames ([`codeco_protocol::wire`]), so records are read with the same size limits
-//! and the same care as messages from strangers.
+//! The payload of a batch is a sequence of frames ([`codeco_protocol::wire`]), so records are parsed with the
+//! same size limits and checks as untrusted messages.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -18,7 +19,7 @@ use codeco_protocol::wire::WireMessage;
 
 /// Largest journal that is opened, in bytes.
 pub const JOURNAL_LEN_MAX: u64 = 1 << 30;
-/// A journal is compacted once it is this long and most of it is history.
+/// A journal is compacted once it is this long and most of its records are obsolete.
 const COMPACT_FROM: u64 = 1 << 20;
 
 /// A journal of records of one type.
@@ -32,7 +33,7 @@ pub struct Journal<R> {
     records: PhantomData<fn(R)>,
 }
 
-/// What opening found.
+/// The result of opening a journal.
 #[derive(Debug)]
 pub struct Opened<R> {
     /// The journal, ready to append.
@@ -85,10 +86,10 @@ impl<R: WireMessage> Journal<R> {
         if torn > 0 {
             file.set_len(good).map_err(io("cut off a torn record"))?;
         }
-        // A process that was killed may have written without syncing: what is read here may be in memory only, and is
-        // about to be told to others.
+        // A killed process may have written without syncing. The records just read may exist only in the page
+        // cache, and other members are about to rely on them.
         file.sync_all().map_err(io("sync"))?;
-        // The same holds for the name of a file that a compaction has put in the place of the old one.
+        // The same holds for the rename with which a compaction replaced the old file.
         sync_folder(path).map_err(io("sync the folder"))?;
         file.seek(SeekFrom::Start(good)).map_err(io("seek"))?;
         Ok(Opened { journal: Self::at(path, file, good), records, torn })
@@ -108,7 +109,7 @@ impl<R: WireMessage> Journal<R> {
     /// Appends `records` as one batch and syncs it. When this returns, they survive a crash.
     ///
     /// # Errors
-    /// [`JournalError`]; after [`JournalError::Io`] the journal takes no more records.
+    /// [`JournalError`]; after [`JournalError::Io`] the journal accepts no more records.
     pub fn append(&mut self, records: &[R]) -> Result<(), JournalError> {
         if records.is_empty() {
             return Ok(());
@@ -125,14 +126,14 @@ impl<R: WireMessage> Journal<R> {
         Ok(())
     }
 
-    /// Whether most of the file is history, so that [`Journal::compact`] is worth it.
+    /// Returns `true` if most of the file is obsolete, so that [`Journal::compact`] is worthwhile.
     #[must_use]
     pub fn wants_compaction(&self) -> bool {
         self.len > COMPACT_FROM && self.len > 4 * self.compacted_len
     }
 
-    /// Replaces everything by `records`, which must stand for the same state. The old file stays until the new one is
-    /// complete and synced.
+    /// Replaces the journal's content with `records`, which must represent the same state. The old file stays
+    /// until the new one is complete and synced.
     ///
     /// # Errors
     /// [`JournalError`]; the old file is still in use then.

@@ -1,8 +1,8 @@
 //! Counters and limits around mailboxes, and the list of actors they feed.
 //!
-//! ractor's mailboxes are unbounded and their length is not public. So every actor of ours takes [`Tracked`]
-//! messages, which its senders pass through a [`TrackedRef`]: that counts what waits, for how long, and sheds
-//! what is beyond the limit. [`Introspection`] lists all actors of the process with these counters.
+//! ractor's mailboxes are unbounded and their length is not public. So every actor here takes [`Tracked`]
+//! messages, which are sent through a [`TrackedRef`]. It measures queue length and waiting time, and sheds
+//! messages beyond the limit. [`Introspection`] lists all actors of the process with these counters.
 
 mod histogram;
 mod introspection;

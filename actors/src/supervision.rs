@@ -1,9 +1,10 @@
-//! Supervision trees: who is restarted when, who is given up, and how to reach whoever runs now.
+//! Supervision trees: restart policies, and references that follow an actor across restarts.
 //!
-//! A [`Supervisor`] starts its children in the order listed and stops them backwards. A child that panics,
-//! returns an error or cannot be started is restarted after a wait, following the rules of `restart.rs`; one that
-//! fails too often is given up, which [`crate::mailbox::Introspection`] shows and an [`Event`] tells, while its
-//! supervisor and the others stay up. A supervisor can be the child of another.
+//! A [`Supervisor`] starts its children in the order listed and stops them in reverse. A child that panics,
+//! returns an error or cannot be started is restarted after a wait, by the rules in `restart.rs`. A child
+//! that fails too often is given up, while its supervisor and siblings stay up;
+//! [`crate::mailbox::Introspection`] shows this and an [`Event`] reports it. A supervisor can be the child of
+//! another.
 
 mod child;
 mod restart;

@@ -1,10 +1,10 @@
-//! `actor-call`: what a remote actor call costs over QUIC, on loopback, with every check on.
+//! `actor-call`: latency of a remote actor call over QUIC on loopback, with all checks enabled.
 //!
-//! Three sides, each a pair of processes of its own because ractor's registries are global: a raw echo over one
-//! bidirectional QUIC stream (what the transport alone costs), ractor_cluster over its own clear-text TCP (what
-//! it costs as it comes), and our sessions over QUIC with identity, size and deadline checked. One call at a
-//! time. Rounds are interleaved, one side after the other, so that noise hits all alike; ratios are taken round
-//! by round.
+//! Three implementations («sides») are compared: a raw echo over one bidirectional QUIC stream (the cost of
+//! the transport alone), stock ractor_cluster over clear-text TCP, and our sessions over QUIC with identity,
+//! size and deadline checks. Each side has its own pair of processes, because ractor's registries are global.
+//! Calls are made one at a time. The sides take turns in each round, so that noise affects all alike, and
+//! ratios are computed per round.
 
 mod process;
 mod quic;
@@ -32,12 +32,12 @@ pub(crate) struct Options {
     /// Calls per round.
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     calls: u32,
-    /// Bytes of request and answer.
+    /// Size of each request and response, in bytes.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=60_000))]
     payload: u32,
-    /// Worker threads per process, for all sides; 0 for tokio's single-threaded runtime. With two or more, the
-    /// tasks between a call and the network change threads on the calling side, which costs both actor sides
-    /// more than the work itself and the raw echo, which has fewer tasks, nothing.
+    /// Worker threads per process, for all sides; 0 selects tokio's single-threaded runtime. With two or
+    /// more, the caller's tasks switch threads on the way to the network. That costs both actor sides more
+    /// than the work itself, but costs the raw echo, which has fewer tasks, nothing.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=64))]
     workers: u32,
 }
@@ -51,7 +51,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         pairs.push(Pair::start(side, options, folder.path())?);
     }
     let mut figures = vec![Figures::default(); pairs.len()];
-    // The first round warms caches, connections and congestion windows up and is not counted.
+    // The first round only warms up caches, connections and congestion windows, and is not counted.
     for round in 0..=options.rounds {
         for (pair, figures) in pairs.iter_mut().zip(&mut figures) {
             let (p50_ns, p99_ns) = pair.round(options.calls)?;
@@ -95,7 +95,7 @@ fn report(options: &Options, seed: u64, bars: Bars, figures: &[Figures]) -> Repo
     report
 }
 
-/// The two processes of one side.
+/// The server and client processes of one side.
 struct Pair {
     _server: Running,
     client: Running,
@@ -110,7 +110,7 @@ impl Pair {
         Ok(Self { _server: server, client })
     }
 
-    /// Median and 99th percentile of this many calls, in nanoseconds.
+    /// Makes `calls` calls and returns their median and 99th percentile latency, in nanoseconds.
     fn round(&mut self, calls: u32) -> Result<(f64, f64), Error> {
         writeln!(self.client.stdin, "{calls}")?;
         let line = self.client.read_line()?;
@@ -150,7 +150,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,24 +1,24 @@
-//! The bars in `bench/bars.toml`.
+//! Parses the bars (pass thresholds of benchmarks) in `bench/bars.toml`.
 
 use std::str::FromStr;
 
 use serde::Deserialize;
 
-/// One bar.
+/// The pass threshold of one report row.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Bar {
-    /// Subcommand.
+    /// Name of the benchmark's subcommand.
     pub(crate) bench: String,
-    /// What is measured.
+    /// The measured case.
     pub(crate) case: String,
-    /// Which figure of it.
+    /// The metric of that case.
     pub(crate) metric: String,
-    /// What it is compared with.
+    /// Name of the reference that the metric is compared with.
     pub(crate) reference: String,
     /// Largest ratio to the reference that passes.
     pub(crate) ratio_max: f64,
-    /// Ratio aimed for; shown, not required.
+    /// Target ratio; shown in reports, but not required to pass.
     pub(crate) stretch: Option<f64>,
 }
 
@@ -41,12 +41,12 @@ impl Bars {
     /// The bars this binary was built with.
     ///
     /// # Errors
-    /// When the file does not parse; a test sees to it that it does.
+    /// If the file does not parse, which a unit test rules out.
     pub(crate) fn built_in() -> Result<Self, toml::de::Error> {
         include_str!("../bars.toml").parse()
     }
 
-    /// The bar of one row.
+    /// Returns the bar of a report row, if it has one.
     #[must_use]
     pub(crate) fn find(&self, bench: &str, case: &str, metric: &str, reference: &str) -> Option<&Bar> {
         let matches = |bar: &&Bar| {
@@ -55,7 +55,7 @@ impl Bars {
         self.bar.iter().find(matches)
     }
 
-    /// How many bars a subcommand has.
+    /// Returns the number of bars of a benchmark.
     #[must_use]
     pub(crate) fn count(&self, bench: &str) -> usize {
         self.bar.iter().filter(|bar| bar.bench == bench).count()

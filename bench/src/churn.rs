@@ -1,4 +1,4 @@
-//! A cluster over days, in which ours and the policies of known schedulers choose places.
+//! `churn`: simulates a cluster over days and compares our placement with the policies of known schedulers.
 
 use std::thread::ScopedJoinHandle;
 
@@ -8,24 +8,24 @@ use codeco_workloads::churn::{Failed, OURS, Outcome, outcomes};
 use crate::bars::Bars;
 use crate::report::{Report, Samples, confidence};
 
-/// One of the figures by which choices are judged.
+/// Extracts one placement quality metric from an outcome.
 type Figure = fn(&Outcome) -> f64;
 
-/// How to run it.
+/// Options of `churn`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Different days, one for each seed.
+    /// Number of simulations, each with its own seed.
     #[arg(long, default_value_t = 10)]
     seeds: u64,
-    /// How long each cluster is watched.
+    /// Simulated hours per run.
     #[arg(long, default_value_t = 48)]
     hours: u32,
-    /// How long ours searches for better places in an hour, in some milliseconds each.
+    /// Search steps that CODECO spends on rebalancing per simulated hour; a step takes a few milliseconds.
     #[arg(long, default_value_t = 30)]
     looks: u32,
 }
 
-/// Plays all days, on all cores.
+/// Runs all simulations, on all cores.
 ///
 /// # Errors
 /// If a simulation failed.
@@ -81,7 +81,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
             let values = likely_of(samples).to_vec();
             report.add(&Samples { metric: likely, values, ..samples.clone() });
         }
-        // Intervals are apart where this is less than one.
+        // A ratio below one means that the confidence intervals do not overlap.
         let others =
             all[OURS..].iter().map(|samples| likely_of(samples)[0]).fold(f64::INFINITY, f64::min).max(0.0);
         for ours in &all[..OURS] {

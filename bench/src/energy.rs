@@ -1,10 +1,14 @@
-//! `energy`: what a fleet of servers and single-board computers draws over some days, by our policy and by known ones.
+//! `energy`: energy use of a fleet of servers and single-board computers over several days, under our policy
+//! and known ones.
 //!
-//! Servers are drawn from published SPECpower results, read from the folder in `CODECO_DATA` and never kept here. All
-//! policies get the same fleets and pods, and nodes without pods sleep under each of them, and wake at once. A saving
-//! only counts where pods are served as well: where no more work found no room, or was more than its node could do.
-//! Both are paired by seed. What is worse served is held to the worse end of its confidence interval, energy to its mean, and
-//! the worse end must be below the other's.
+//! Servers are sampled from published SPECpower results, read from the folder in `CODECO_DATA` (not in this
+//! repository). All policies get the same fleets and pods. Under every policy, empty nodes sleep and wake
+//! instantly.
+//!
+//! A saving counts only if pods are served equally well: no more work may stay unplaced or exceed its node's
+//! capacity. Energy and service quality are both compared pairwise by seed. The bar on badly served work
+//! applies to the worse end of its confidence interval. The bar on energy applies to the mean, and the worse
+//! end must also be below the other policy's energy.
 
 use std::path::PathBuf;
 
@@ -16,9 +20,9 @@ use codeco_workloads::policies::{
 use crate::bars::Bars;
 use crate::report::{Report, Samples, confidence};
 
-/// Pods of a job for Sparrow.
+/// Pods per job under the Sparrow policy.
 const SPARROW_TASKS: usize = 10;
-/// How many come first of [`policies`] that are ours.
+/// Number of our own policies, which come first in [`policies`].
 const OURS: usize = 2;
 
 /// Options of `energy`.
@@ -27,27 +31,27 @@ pub(crate) struct Options {
     /// Folder of public data, with `power/SPECpower-full-results.csv`.
     #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
     data: PathBuf,
-    /// Fleets, each with pods of its own.
+    /// Number of fleets, each with its own pods.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(2..=1000))]
     rounds: u64,
-    /// Servers of a fleet.
+    /// Servers per fleet.
     #[arg(long, default_value_t = 10)]
     servers: usize,
-    /// Single-board computers of a fleet.
+    /// Single-board computers per fleet.
     #[arg(long, default_value_t = 100)]
     boards: usize,
-    /// Days, after one in which the fleet fills.
+    /// Days to measure, after one warm-up day in which the fleet fills.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     days: u32,
-    /// Pods that may move in an hour.
+    /// Maximum pod moves per hour.
     #[arg(long, default_value_t = 10)]
     moves: usize,
-    /// Nodes without pods do not sleep.
+    /// Keep empty nodes awake.
     #[arg(long)]
     always_on: bool,
 }
 
-/// All that are compared; ours are the first [`OURS`].
+/// Returns all compared policies; the first [`OURS`] are ours.
 fn policies(fleet: &Fleet, seed: u64) -> Vec<Box<dyn Policy>> {
     let curves = fleet.curves();
     let models = curves.iter().map(Curve::model).collect();
@@ -69,7 +73,7 @@ fn policies(fleet: &Fleet, seed: u64) -> Vec<Box<dyn Policy>> {
     ]
 }
 
-/// Name, unit, and how it follows from the totals.
+/// A metric's name, its unit, and the function that computes it from the totals.
 type Metric = (&'static str, &'static str, fn(&Totals) -> f64);
 
 const METRICS: [Metric; 4] = [
@@ -79,10 +83,10 @@ const METRICS: [Metric; 4] = [
     ("work beyond its node", "millionths", |totals| totals.overloaded * 1e6),
 ];
 
-/// Plays them.
+/// Simulates every policy on every fleet.
 ///
 /// # Errors
-/// If the results of servers cannot be read.
+/// If the SPECpower results cannot be read.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
     let path = options.data.join("power/SPECpower-full-results.csv");
     let bytes = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -113,7 +117,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
         });
         let samples: Vec<Samples> = samples.collect();
         for (at, each) in samples.iter().enumerate() {
-            // Peaks, the first of the others, is the one that is made for this.
+            // Compare with Peaks, the first baseline, because it is designed to save energy.
             if at < OURS && metric == METRICS[0].0 {
                 report.compare(each, &samples[OURS]);
             } else {

@@ -1,9 +1,10 @@
-//! `failover`: a node dies with everything on it but its guard; how long until its work runs elsewhere.
+//! `failover`: time until the replicas of a dead node run elsewhere. Only the node's guard survives.
 //!
-//! A fleet of real processes on loopback, with the runtime `process`. Each trial applies an application whose replicas
-//! must never run twice, kills the agent of a node that runs some with SIGKILL, and notes when the lead declares the
-//! node lost and when all replicas are ready on other nodes. The node's lease bounds both from below: nobody may start
-//! a replica elsewhere before the lease is waited out, so times are compared with that time.
+//! The fleet consists of real processes on loopback, with the runtime `process`. Each trial applies an
+//! application whose replicas must never run twice, and sends SIGKILL to the agent of a node that runs some
+//! of them. It records when the lead declares the node lost and when all replicas are ready on other nodes.
+//! No replica may start elsewhere before the node's lease is waited out, so both times are compared with that
+//! lower bound.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -22,7 +23,7 @@ const APP: &str = "failover";
 /// Options of `failover`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Trials: nodes killed.
+    /// Number of trials; each kills one node.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     trials: u32,
     /// Nodes of the cluster, the lead included.
@@ -36,7 +37,7 @@ pub(crate) struct Options {
     lease_ms: u64,
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let mut random = fastrand::Rng::with_seed(seed);
     let agent_args = vec!["--lease-ms".into(), options.lease_ms.to_string().into()];
@@ -44,7 +45,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let mut failover = Failover(Stage::start(shape, LOOKS)?);
     let mut figures = Figures::default();
     for _ in 0..options.trials {
-        // Anywhere between two requests for the lease.
+        // Kill at a random point between two lease renewals.
         let pause = Duration::from_millis(random.u64(0..=options.lease_ms / 3));
         figures.add(&failover.trial(options, pause)?);
     }
@@ -70,7 +71,7 @@ fn report(options: &Options, seed: u64, bars: Bars, figures: Figures) -> Report 
     report
 }
 
-/// As the agent counts it.
+/// The lease configuration that the agent derives from `--lease-ms`.
 fn lease(options: &Options) -> LeaseConfig {
     let duration = Micros::from_millis(options.lease_ms);
     LeaseConfig { duration, drift_ppm: 10_000, margin: Micros(duration.0 / 5) }
@@ -112,7 +113,7 @@ impl Failover {
             Ok(all.then_some(replicas))
         })?;
         let on = |name: &str| placed.iter().filter(|replica| runs_on(replica, name)).count();
-        // The end of the lead is another matter.
+        // Never kill the lead: that would measure an election too.
         let clusters: Vec<ClusterView> = self.0.get(&["clusters"])?;
         let lead = clusters.into_iter().find_map(|cluster| cluster.lead).ok_or("nobody leads the cluster")?;
         let agents =
@@ -130,7 +131,7 @@ impl Failover {
             let well = |replica: &&ReplicaView| replica.ready && !runs_on(replica, &name);
             Ok((replicas.iter().filter(well).count() == wanted).then(|| killed.elapsed()))
         })?;
-        // Asked only now: the question waits a while for the dead node to answer too.
+        // Query events only now, because the query waits a while for the dead node to answer.
         let lost_at = self.0.until("the loss is told", || {
             let events: Vec<EventView> = self.0.get(&["events"])?;
             let times = events.iter().filter(|e| e.reason == "NodeLost" && e.object.name.ends_with(&name));
@@ -143,7 +144,7 @@ impl Failover {
         Ok(Trial { moved, lost, ready: milliseconds(ready) })
     }
 
-    /// The fleet as it was before the trial.
+    /// Restores the fleet to its state before the trial.
     fn clear(&mut self, victim: usize) -> Result<(), Error> {
         self.0.fleet.start_agent(victim)?;
         self.0.fleet.wait_agent(victim)?;

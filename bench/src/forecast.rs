@@ -1,10 +1,13 @@
-//! `forecast`: our load forecasts beside the best simple model, on real series.
+//! `forecast`: compares our load forecasts with the best simple model, on real series.
 //!
-//! Series of five-minute steps from the Numenta Anomaly Benchmark (read from the folder in `CODECO_DATA`, never kept here),
-//! as shares of the largest value of their first part. The first 60 % train, the next 20 % pick and calibrate, the last 20 %
-//! judge. As on a hub, one model is trained on all series together; with the gate of a cluster before it, the
-//! very one that leads use, which takes the simple model while it is shut. It is compared with the best of last value, mean, EWMA, seasonal and ridge autoregression, picked
-//! per series on that same part. Errors are mean absolute errors of the P50 over twelve steps ahead.
+//! The series have five-minute steps and come from the Numenta Anomaly Benchmark, read from the folder in
+//! `CODECO_DATA` (not in this repository). Each is scaled by the largest value of its training part. The
+//! first 60 % are for training, the next 20 % for validation and calibration, and the last 20 % for testing.
+//!
+//! As on a hub, one model is trained on all series together. Its forecasts pass through the same gate that
+//! leads use, which falls back to the simple model while it is closed. The simple model is the best of last
+//! value, mean, EWMA, seasonal and ridge autoregression, chosen per series on the validation part. Errors are
+//! mean absolute errors of the P50 over twelve steps ahead.
 
 mod ridge;
 
@@ -27,7 +30,7 @@ use ridge::Ridge;
 
 type Error = Box<dyn std::error::Error>;
 
-/// Shares of the series that train, and that train or pick.
+/// Ends of the training part and the validation part, as fractions of a series.
 const TRAIN: f64 = 0.6;
 const PICK: f64 = 0.8;
 #[allow(clippy::cast_possible_truncation)]
@@ -39,13 +42,13 @@ pub(crate) struct Options {
     /// Folder of public data, with a folder `series` of CSV files `timestamp,value`.
     #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
     data: PathBuf,
-    /// Steps of training.
+    /// Training steps.
     #[arg(long, default_value_t = 2_000)]
     steps: u32,
-    /// Examples in a step.
+    /// Examples per training step.
     #[arg(long, default_value_t = 64)]
     batch: usize,
-    /// Rate at the start.
+    /// Initial learning rate.
     #[arg(long, default_value_t = 0.005)]
     rate: f32,
     /// Weight decay.
@@ -60,7 +63,7 @@ struct Series {
     judge: Vec<Example>,
 }
 
-/// Runs it.
+/// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let series = read_all(&options.data)?;
     let train: Vec<Example> = series.iter().flat_map(|one| one.train.iter().copied()).collect();
@@ -141,8 +144,9 @@ fn judge(series: &Series, model: &Forecaster) -> Told {
     }
 }
 
-/// Goes through the series step by step as a lead does: forecasts come due after twelve steps, the gate judges them, and only
-/// while it is open the model's forecast is taken. Returns how long it was open, and the error in thousandths.
+/// Replays the series step by step as a lead does. The gate scores each forecast after twelve steps, and the
+/// model's forecast is used only while the gate is open. Returns the fraction of steps with an open gate, and
+/// the error in thousandths.
 fn through_gate(
     series: &Series,
     model: &Forecaster,
@@ -236,7 +240,7 @@ fn read(path: &Path) -> Result<Series, Error> {
     let (train_end, pick_end) = (part(TRAIN), part(PICK));
     let largest = values[..train_end].iter().copied().fold(f32::MIN_POSITIVE, f32::max);
     values.iter_mut().for_each(|value| *value /= largest);
-    // A window of one part must not tell what comes in another: targets lie wholly in their part.
+    // Targets lie wholly within their part, so that no example leaks values of the next part.
     let examples = |from: usize, to: usize| -> Vec<Example> {
         (from.max(WINDOW)..to.saturating_sub(HORIZON)).map(|at| example(&values, at)).collect()
     };
@@ -244,7 +248,8 @@ fn read(path: &Path) -> Result<Series, Error> {
     Ok(Series { name, train, pick, judge: examples(pick_end, values.len()) })
 }
 
-/// The column called `value`, or the second of two. Lines above the header are titles.
+/// Parses the column named `value`, or the second of two columns. Lines above the header are skipped as
+/// titles.
 #[allow(clippy::cast_possible_truncation)]
 fn values_of(table: &str) -> Result<Vec<f32>, String> {
     let rows = (1..)
@@ -267,7 +272,7 @@ fn values_of(table: &str) -> Result<Vec<f32>, String> {
     rows[header + 1..].iter().map(value).collect()
 }
 
-/// `at` is the first step to be forecast.
+/// Builds the example whose first forecast step is `at`.
 fn example(values: &[f32], at: usize) -> Example {
     let known = &values[at.saturating_sub(SEASON_STEPS)..at];
     #[allow(clippy::cast_precision_loss)]

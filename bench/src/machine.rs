@@ -1,4 +1,4 @@
-//! What was measured, and on what.
+//! Describes the measured commit and the machine, for reports.
 
 use std::process::Command;
 
@@ -14,7 +14,7 @@ pub(crate) fn commit() -> String {
     if dirty { format!("{commit}-dirty") } else { commit }
 }
 
-/// Kernel, processor and number of cores.
+/// Describes the kernel, CPU model and number of cores.
 #[must_use]
 pub(crate) fn describe() -> String {
     let system = rustix::system::uname();

@@ -1,7 +1,7 @@
 //! Benchmarks of CODECO, one subcommand per table.
 //!
-//! Each measures our side and the best other side that can be had in the same run, prints a table or JSON in one
-//! schema, and with `--check` fails when a bar of `bench/bars.toml` does not hold.
+//! Each benchmark measures CODECO and, in the same run, the best available alternative. It prints a table, or
+//! JSON in a common schema. With `--check` it fails if a bar (threshold) in `bench/bars.toml` is missed.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod actor_call;
@@ -33,7 +33,7 @@ use clap::{Parser, Subcommand};
 use bars::Bars;
 use report::{Output, Report};
 
-/// Exit code when a bar does not hold.
+/// Exit code for a missed bar.
 const BAR_MISSED: u8 = 2;
 
 #[derive(Debug, Parser)]
@@ -41,57 +41,63 @@ const BAR_MISSED: u8 = 2;
 struct Arguments {
     #[command(subcommand)]
     bench: Bench,
-    /// How to print the figures.
+    /// Output format.
     #[arg(long, global = true, value_enum, default_value = "table")]
     output: Output,
-    /// Exit with 2 when a bar of bench/bars.toml does not hold.
+    /// Exit with status 2 if a bar in bench/bars.toml is missed.
     #[arg(long, global = true)]
     check: bool,
-    /// Seed of whatever is random.
+    /// Random seed.
     #[arg(long, global = true, default_value_t = 1)]
     seed: u64,
 }
 
 #[derive(Debug, Subcommand)]
 enum Bench {
-    /// A remote actor call over QUIC, beside a raw QUIC echo and ractor_cluster over its own TCP.
+    /// Measure a remote actor call over QUIC, against a raw QUIC echo and ractor_cluster over TCP.
     ActorCall(actor_call::Options),
-    /// One process of `actor-call`; started by it.
+    /// Run a child process of `actor-call` (internal).
     #[command(hide = true)]
     ActorCallProcess(actor_call::ProcessOptions),
-    /// A cluster over days: applications come and go, nodes are lost; ours beside the policies of known schedulers.
+    /// Simulate days of application churn and node loss, against the policies of known schedulers.
     Churn(churn::Options),
-    /// What a mixed fleet draws over some days, by our policy and by those of known schedulers.
+    /// Simulate the energy use of a mixed fleet over days, against the policies of known schedulers.
     Energy(energy::Options),
-    /// A node is killed with SIGKILL: how long until its lead knows, and until its work runs elsewhere.
+    /// Kill a node with SIGKILL and measure the time until its lead notices and its replicas run elsewhere.
     Failover(failover::Options),
-    /// Forecasts of load on public series, beside the best simple model for each.
+    /// Measure load forecasts on public series, against the best simple model for each.
     Forecast(forecast::Options),
-    /// Membership of real agents beside Debian's serf: joining, deaths noticed and wrongly told, idle cost, a partition.
+    /// Measure joining, failure detection, false deaths, idle cost and partitions of real agents, against
+    /// Debian's serf.
     Gossip(gossip::Options),
-    /// Small fleets with every term of the objective, searched for a moment, beside the best that is possible.
+    /// Measure a short search on small fleets with every term of the objective, against the optimum.
     Mixed(mixed::Options),
-    /// The pods of a real GPU cluster, placed one by one by our policy and by those of known schedulers.
+    /// Place the pods of a real GPU cluster one by one, against the policies of known schedulers.
     PlacementTrace(placement_trace::Options),
-    /// Pods of a Kubernetes cluster get their nodes: ours beside kube-scheduler on the same API server.
+    /// Measure pod scheduling, against kube-scheduler on the same API server.
     Pods(pods::Options),
-    /// The power that is assumed between idle and full load, beside what real servers have drawn.
+    /// Compare the linear power model with measurements of real servers.
     Power(power::Options),
-    /// Searches for better placements, on the instances of the ROADEF/EURO challenge 2012, beside its winner.
+    /// Solve the instances of the ROADEF/EURO challenge 2012, against its winner.
     Reassignment(reassignment::Options),
-    /// Large fleets that have drifted: gains after a moment of search, moves in order, and work of lost nodes placed again.
+    /// Measure rebalancing of large, drifted fleets: gain of a short search, ordering of moves, repair after
+    /// node loss.
     Rebalance(rebalance::Options),
-    /// The hub loses its disk but for its authority's key: how long until the one in its place has the full picture.
+    /// Wipe the hub's disk except its CA key, and measure the time until a new hub has the complete fleet
+    /// state.
     Rejoin(rejoin::Options),
-    /// Whole fleets in virtual time: how much faster than real time one core plays them, and where its time goes.
+    /// Measure the simulator's speed relative to real time on one core, and profile it.
     Simulator(simulator::Options),
-    /// Applications are applied at once: how long until all their replicas are started, with real processes and journals.
+    /// Apply many applications at once and measure the time until all replicas start, with real processes and
+    /// journals.
     Submit(submit::Options),
-    /// What an agent costs in a Kubernetes cluster with many pods of others: memory, processor, requests.
+    /// Measure an agent's memory, CPU and API requests in a Kubernetes cluster with many pods that CODECO
+    /// does not manage.
     Watching(watching::Options),
 }
 
-/// The word after which this program is the command `codeco`: the fleets it measures are made of itself.
+/// With this first argument the program acts as the `codeco` command, so it can start the fleets that it
+/// measures.
 const CODECO: &str = "codeco";
 
 fn main() -> ExitCode {

@@ -1,4 +1,5 @@
-//! Small fleets with every term of the objective: how far from the best possible placement the search is after a moment.
+//! `mixed`: gap to the optimal placement after a short search, on small fleets that use every term of the
+//! objective.
 
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -11,18 +12,18 @@ use codeco_workloads::reassignment::{Limits, solve};
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 
-/// Planted problems of each kind, their nodes, and how full these are.
+/// Problems with a planted optimum: their number per kind, their node count, and the nodes' load.
 const PLANTED: u64 = 40;
 const PLANTED_NODES: usize = 8;
 const PLANTED_LOAD: u32 = 90;
 
-/// How to run it.
+/// Options of `mixed`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Time for each problem, in milliseconds.
     #[arg(long, default_value_t = 100)]
     budget: u64,
-    /// Seeds of the search for each problem.
+    /// Searches per problem, each with its own seed.
     #[arg(long, default_value_t = 5)]
     seeds: u64,
 }

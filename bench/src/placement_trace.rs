@@ -1,9 +1,9 @@
 //! `placement-trace`: the pods of a real GPU cluster, placed one by one by our policy and by those of known schedulers.
 //!
-//! The traces are Alibaba's `cluster-trace-gpu-v2023`, read from the folder in `CODECO_DATA` and never kept here. They
-//! are played as by Weng et al., «Beware of Fragmentation», USENIX ATC 2023: pods come in random order until they ask
-//! for more GPUs than there are, and none ends. Each policy gets the same pods. FGD knows from the start what kinds
-//! will come; ours does not.
+//! The traces are Alibaba's `cluster-trace-gpu-v2023`, read from the folder in `CODECO_DATA` (not in this
+//! repository). They are replayed as in Weng et al., «Beware of Fragmentation», USENIX ATC 2023: pods arrive
+//! in random order until they request more GPUs than exist, and never finish. Each policy gets the same pods.
+//! FGD knows the mix of pods in advance; our policy does not.
 
 use std::path::PathBuf;
 
@@ -15,9 +15,9 @@ use codeco_workloads::traces::{Figures, Trace, arrivals, play, read};
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 
-/// How many GPUs were asked for when figures are taken, in per cent of all.
+/// Load levels at which metrics are sampled: requested GPUs, in per cent of all GPUs.
 const LOADS: [u64; 4] = [50, 90, 100, 130];
-/// Pods of a job for Sparrow.
+/// Pods per job under the Sparrow policy.
 const SPARROW_TASKS: usize = 10;
 
 /// Options of `placement-trace`.
@@ -26,15 +26,15 @@ pub(crate) struct Options {
     /// Folder of public data, with `traces/openb_node_list_all_node.csv` and `traces/openb_pod_list_….csv`.
     #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
     data: PathBuf,
-    /// Lists of pods.
+    /// Pod lists to replay.
     #[arg(long, value_delimiter = ',', default_values_t = ["default".to_owned(), "cpu100".to_owned()])]
     traces: Vec<String>,
-    /// Orders of arrival of each.
+    /// Random arrival orders per trace.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=100))]
     rounds: u64,
 }
 
-/// All that are compared; ours is the first.
+/// Returns all compared policies; the first is ours.
 fn policies(trace: &Trace, seed: u64) -> Vec<Box<dyn Policy>> {
     vec![
         Box::new(Foresight::new(seed)),
@@ -53,10 +53,10 @@ fn policies(trace: &Trace, seed: u64) -> Vec<Box<dyn Policy>> {
     ]
 }
 
-/// What is told of a policy: its name, its unit, at which of [`LOADS`], and how it follows from the figures.
+/// A metric's name, its unit, its index into [`LOADS`], and the function that computes it.
 type Metric = (&'static str, &'static str, usize, fn(&Figures) -> f64);
 
-/// GPUs that were not placed, in per cent of those asked for.
+/// Unplaced GPUs, in per cent of those requested.
 fn unplaced(figures: &Figures) -> f64 {
     100.0 * figures.unplaced as f64 / figures.asked.max(1) as f64
 }
@@ -71,7 +71,7 @@ const METRICS: [Metric; 7] = [
     ("fragments, 100 % asked", "GPUs", 2, |figures| figures.fragment / 1e3),
 ];
 
-/// Plays them.
+/// Replays every trace under every policy.
 ///
 /// # Errors
 /// If a trace cannot be read.
@@ -102,7 +102,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
             let samples: Vec<Samples> = samples.collect();
             let Some((ours, others)) = samples.split_first() else { continue };
             let best = lowest(others);
-            // Nothing can be set beside none.
+            // A ratio to zero is undefined.
             if best.values.iter().all(|value| *value > 0.0) {
                 report.compare(ours, &best);
             } else {
@@ -114,7 +114,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     Ok(report)
 }
 
-/// In each round the lowest figure that any of the others has.
+/// Returns the lowest value among the other policies for each round.
 fn lowest(others: &[Samples]) -> Samples {
     let rounds = others.first().map_or(0, |other| other.values.len());
     let lowest = |round: usize| others.iter().map(|other| other.values[round]).fold(f64::INFINITY, f64::min);

@@ -1,8 +1,9 @@
-//! `pods`: from the submission of pods to their nodes, ours beside kube-scheduler on the same API server.
+//! `pods`: time from pod submission to binding, for our scheduler and kube-scheduler on the same API server.
 //!
-//! kwok plays the nodes and has pods ready as soon as they are bound. In each round both schedulers get as many pods of the
-//! same kind, one after the other, the first to go changing each time. kube-scheduler's own limit on requests is lifted, as
-//! for the large clusters it is measured on, and its pods carry no more events than usual.
+//! kwok simulates the nodes and marks pods ready as soon as they are bound. In each round both schedulers get
+//! the same number of identical pods, one scheduler after the other, in alternating order. kube-scheduler's
+//! request rate limit is lifted, as in its own large-cluster benchmarks, and its pods get no more events than
+//! usual.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,17 +23,18 @@ use crate::report::{Report, Samples};
 use crate::stage::Error;
 use crate::usage::{Usage, usage};
 
-/// Pods that are submitted at the same time.
+/// Maximum concurrent pod creation requests.
 const AT_ONCE: usize = 32;
-/// Nodes made with one request of kubectl.
+/// Nodes created per kubectl call.
 const BATCH: usize = 500;
-/// Nodes whose signs of life would be most of what the API server has to do.
+/// Above this many nodes, heartbeats would be most of the API server's load.
 const MANY: u32 = 1_000;
-/// Leases that run out in a second with so many nodes; each is renewed four times as often.
+/// In a large cluster, the lease duration is the node count divided by this. Leases are renewed four times
+/// per duration.
 const SIGNS_PER_SECOND: u32 = 10;
-/// How long a round may take.
+/// Time limit of a round.
 const DEADLINE: Duration = Duration::from_secs(300);
-/// Between the end of one measurement and the beginning of the next: what follows late belongs to nobody.
+/// Pause between measurements, so that late work is not charged to the next scheduler.
 const REST: Duration = Duration::from_secs(1);
 
 /// Options of `pods`.
@@ -41,27 +43,27 @@ pub(crate) struct Options {
     /// Nodes in the cluster.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     nodes: u32,
-    /// How many pods are submitted at a time.
+    /// Numbers of pods to submit in one burst.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 10, 50, 100, 150, 1_000])]
     counts: Vec<usize>,
-    /// Rounds of each.
+    /// Rounds per burst size.
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
 }
 
-/// One of the two.
+/// One of the two compared schedulers.
 #[derive(Debug)]
 struct Side {
-    /// As pods name it.
+    /// The `schedulerName` in its pods.
     scheduler: &'static str,
-    /// As the API server knows it.
+    /// Its user agent in the API server's audit log.
     agent: &'static str,
     pid: u32,
-    /// By metric and pods at a time.
+    /// Samples by metric and burst size.
     figures: BTreeMap<(&'static str, usize), Vec<f64>>,
 }
 
-/// When something happened to a pod.
+/// Timestamps of one pod.
 #[derive(Debug, Clone, Copy, Default)]
 struct Life {
     submitted: Option<Instant>,
@@ -69,12 +71,12 @@ struct Life {
     ready: Option<Instant>,
 }
 
-/// Ends with its owner.
+/// Our scheduler's process; killed on drop.
 struct Ours(Child);
 
 impl Drop for Ours {
     fn drop(&mut self) {
-        // It may have ended by itself; it has nothing to lose.
+        // The process may already have exited, and has no state to save.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -91,11 +93,11 @@ fn pod(name: &str, scheduler: &str) -> Result<Pod, serde_json::Error> {
     }))
 }
 
-/// Requests so far of a program that calls itself so.
+/// Counts the audit log's requests from the given user agent.
 fn requests(log: &Path, agent: &str) -> Result<usize, Error> {
     let text = std::fs::read_to_string(log)?;
     let (own, begun) = (format!("\"userAgent\":\"{agent}"), "\"stage\":\"ResponseStarted\"");
-    // A watch is written down twice.
+    // A watch is logged twice.
     Ok(text.lines().filter(|line| line.contains(&own) && !line.contains(begun)).count())
 }
 
@@ -104,7 +106,7 @@ async fn submit(client: &Client, scheduler: &str, count: usize) -> Result<Vec<Li
     let pods: Api<Pod> = Api::default_namespaced(client.clone());
     let own = watcher::Config::default().labels("app=bench");
     let mut events = std::pin::pin!(watcher(pods.clone(), own));
-    // The watch must be there first.
+    // Establish the watch before creating pods.
     while !matches!(events.next().await, Some(Ok(Event::InitDone))) {}
     let mut lives: BTreeMap<String, Life> = BTreeMap::new();
     let submitting = futures::stream::iter(0..count).map(|at| {
@@ -140,7 +142,7 @@ async fn submit(client: &Client, scheduler: &str, count: usize) -> Result<Vec<Li
             }
         }
     }
-    // Its own answer may come after everything else.
+    // The response to a create request may arrive after the pod is ready.
     while let Some(submitted) = submitting.next().await {
         let (name, began) = submitted?;
         lives.entry(name).or_default().submitted = Some(began);
@@ -199,7 +201,7 @@ const METRICS: [(&str, &str); 6] = [
     ("memory", "MiB"),
 ];
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let tools = Tools::ready(&mut |what| eprintln!("{what}"))?;
     let folder = tempfile::tempdir()?;
@@ -235,7 +237,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     runtime.block_on(async {
         let client = codeco_actors::kubernetes::client_as("codeco-bench", &kubeconfig).await?;
         for side in &sides {
-            // Both have seen the whole cluster then.
+            // Warm-up: afterwards both schedulers have seen the whole cluster.
             submit(&client, side.scheduler, 10).await?;
             clear(&client).await?;
         }

@@ -1,8 +1,8 @@
-//! `power`: the straight line between idle and full power beside what real servers have drawn.
+//! `power`: compares the linear model between idle and full power with measurements of real servers.
 //!
-//! Published SPECpower results (read from the folder in `CODECO_DATA`, never kept here) tell the power when idle and at full
-//! load, the work done at full load, and the work for each watt over eleven loads from full to idle. From the last two
-//! follows the mean power over these loads, and that is compared with the mean of the line.
+//! Published SPECpower results are read from the folder in `CODECO_DATA` (not in this repository). They give
+//! idle power, full-load power, full-load throughput, and throughput per watt over eleven load levels. The
+//! last two yield the mean power over these levels, which is compared with the mean of the linear model.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use codeco_workloads::energy::cells;
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 
-/// Loads of a result: a hundred per cent, ninety, … and idle.
+/// The load levels of a SPECpower result: 100 %, 90 %, … and idle.
 const LOADS: [f64; 11] = [1.0, 0.9, 0.8, 0.7, 0.6, 0.5, 0.4, 0.3, 0.2, 0.1, 0.0];
 
 /// Options of `power`.
@@ -24,7 +24,7 @@ pub(crate) struct Options {
     data: PathBuf,
 }
 
-/// Runs it.
+/// Runs the benchmark.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
     let path = options.data.join("power/SPECpower-full-results.csv");

@@ -1,7 +1,9 @@
-//! `reassignment`: our search beside the winner of the ROADEF/EURO challenge 2012, on the challenge's own instances.
+//! `reassignment`: compares our search with the winner of the ROADEF/EURO challenge 2012, on the challenge's
+//! instances.
 //!
-//! Instances and figures are read from the folder in `CODECO_DATA`, never kept here. The other sides' costs are published, or
-//! were measured on other machines, so that only whole classes of time can be compared: the challenge gave 300 s on two cores.
+//! Instances and reference costs are read from the folder in `CODECO_DATA` (not in this repository). The
+//! reference costs are published or were measured on other machines, so run times are only roughly
+//! comparable. The challenge allowed 300 s on two cores.
 
 mod instances;
 mod judge;
@@ -27,32 +29,32 @@ pub(crate) struct Options {
     /// Folder of public data, with a folder `roadef2012`.
     #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
     data: PathBuf,
-    /// Seconds that a search may take; each is a case of its own.
+    /// Time budgets of a search, in seconds; each is reported separately.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=100_000),
         default_values_t = [1, 5, 60, 300])]
     budget: Vec<u32>,
-    /// Searches of each instance and budget.
+    /// Searches per instance and budget.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), default_value_t = 5)]
     seeds: u32,
-    /// Names of instances, such as a1_1,b_1; all that are there if not given.
+    /// Instances to solve, such as a1_1,b_1. Default: all.
     #[arg(long, value_delimiter = ',')]
     instances: Vec<String>,
-    /// Threads of a search; as many as the machine has cores if not given.
+    /// Search threads. Default: the number of cores.
     #[arg(long)]
     threads: Option<usize>,
-    /// A program that judges answers beside our own check, called as `python3 PATH MODEL INITIAL NEW`; if not given, the
-    /// one in the folder `tools` beside the data, where there is one.
+    /// External solution checker, run as `python3 PATH MODEL INITIAL NEW` in addition to our own check.
+    /// Default: the checker in the folder `tools` next to the data, if present.
     #[arg(long)]
     judge: Option<PathBuf>,
 }
 
-/// What an instance cost by one search after the other, within a budget.
+/// The costs that repeated searches reached on one instance within one budget.
 struct Found<'a> {
     instance: &'a Instance,
     costs: Vec<f64>,
 }
 
-/// Runs it.
+/// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let instances = instances::find(&options.data.join("roadef2012"), &options.instances)?;
     let judge = Judge::find(options.judge.as_deref(), &options.data)?;
@@ -89,7 +91,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     Ok(report)
 }
 
-/// What the best placement of one search costs, of which all judges say the same.
+/// Runs one search and returns the cost of its best placement. Fails if a checker computes a different cost.
 #[allow(clippy::cast_precision_loss)]
 fn search(instance: &Instance, limits: Limits, judge: Option<&Judge>) -> Result<f64, Error> {
     let answer = solve(&instance.problem, &instance.before, limits, &AtomicBool::new(false))?;
@@ -115,18 +117,20 @@ impl Found<'_> {
         report.against(&samples("cost", "", self.costs.clone()), "S41, 300 s", figures.winner);
         let above = |cost: f64| 100.0 * (cost - figures.bound) / figures.bound;
         report.add(&samples("above the bound", "%", each(&above)));
-        // A cost near zero makes ratios huge that mean nothing: what counts is how much of the way has been gone.
+        // Ratios to a cost near zero are meaningless, so report the share of the winner's improvement that
+        // was missed.
         let left = |cost: f64| 100.0 * (cost - figures.winner) / (figures.initial - figures.winner);
         report.add(&samples("score to S41, 300 s", "%", each(&left)));
     }
 
-    /// The median cost by another.
+    /// The median cost divided by `to`.
     fn ratio(&self, to: f64) -> f64 {
         median(&self.costs) / to
     }
 }
 
-/// How many instances are as good as others', and the ratio that most of them keep to: the largest but for a fifth.
+/// Adds summary rows: the number of instances that match the reference, and the 80th percentile and maximum
+/// cost ratio.
 #[allow(clippy::cast_precision_loss)]
 fn sum_up(all: &[Found<'_>], budget: u32, report: &mut Report) {
     let samples = |metric, unit, value| Samples {
@@ -149,7 +153,7 @@ fn sum_up(all: &[Found<'_>], budget: u32, report: &mut Report) {
     }
 }
 
-/// Seconds of searching, on standard error where somebody looks.
+/// Progress in seconds of search, shown on standard error if that is a terminal.
 struct Progress {
     all: u64,
     done: u64,
@@ -159,7 +163,7 @@ impl Progress {
     fn tell(&self, name: &str, budget: u32) {
         let mut error = std::io::stderr();
         if error.is_terminal() {
-            // Nothing is lost with a line that cannot be written.
+            // A failed progress write is harmless.
             let _ = write!(error, "\r\x1b[K{name}, {budget} s: {} of {} s", self.done, self.all);
             let _ = error.flush();
         }

@@ -1,7 +1,8 @@
-//! `rebalance`: large fleets that have drifted since they were placed. How much better they become after a moment of search,
-//! what the moves cost and whether they can be carried out one by one, and how fast work is placed again when nodes are lost.
+//! `rebalance`: improves large fleets that have drifted since their placement.
 //!
-//! All times are the processor's, of one thread: what else the machine does is not measured.
+//! Measures the gain of a short search, the cost of the moves, whether they can be executed one by one, and
+//! how fast replicas are placed again after node loss. All times are CPU time of one thread, so other load on
+//! the machine does not count.
 
 mod execution;
 mod loss;
@@ -17,34 +18,34 @@ use crate::report::{Report, Samples};
 
 type Error = Box<dyn std::error::Error>;
 
-/// How to run it.
+/// Options of `rebalance`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Replicas of a fleet.
+    /// Replicas per fleet.
     #[arg(long, default_value_t = 20_000)]
     replicas: usize,
-    /// Nodes of a fleet.
+    /// Nodes per fleet.
     #[arg(long, default_value_t = 500)]
     nodes: usize,
-    /// Fleets, each from a seed of its own.
+    /// Number of fleets, each with its own seed.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), default_value_t = 5)]
     fleets: u32,
-    /// Seconds of search, from few to many: gains are shares of what the last one reaches.
+    /// Search budgets in seconds, ascending. Gains are reported relative to the last budget's.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=100_000),
         default_values_t = [1, 5, 20, 60])]
     budget: Vec<u32>,
-    /// Replicas that lost nodes ran, together.
+    /// Total replicas on the nodes that are lost at once.
     #[arg(long, default_value_t = 500)]
     lost: usize,
-    /// Times that nodes are lost, for each fleet.
+    /// Node loss events per fleet.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), default_value_t = 100)]
     losses: u32,
-    /// Seconds of search to which each fleet's first loss is compared.
+    /// Seconds of the full search that each fleet's first repair is compared with.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), default_value_t = 5)]
     full: u32,
 }
 
-/// Runs it.
+/// Runs the benchmark.
 ///
 /// # Errors
 /// If a fleet cannot be searched, or an answer breaks a rule.
@@ -64,22 +65,22 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         add_search(&mut report, *budget, &found, number);
     }
     for (fleet, found) in fleets.iter_mut().zip(found) {
-        // What is lost is lost by a fleet in good order.
+        // Measure node loss on a fleet that has been rebalanced.
         fleet.placement = found.into_iter().next_back().map(|last| last.reached).unwrap_or_default();
     }
     loss::add(&mut report, &fleets, options, seed)?;
     Ok(report)
 }
 
-/// What a search has found.
+/// The result of one search.
 struct Found {
-    /// What the fleet cost before it, and what it would cost at best.
+    /// The fleet's cost before the search, and the best cost found.
     before: u64,
     best: u64,
-    /// Where the moves lead, and what that costs.
+    /// The placement after the moves, and its costs.
     reached: Vec<u32>,
     costs: Costs,
-    /// How many moves, and how long it took to put them in order.
+    /// The number of moves, and the time taken to order them.
     moves: usize,
     ordered: Duration,
 }
@@ -132,9 +133,9 @@ fn add_search(report: &mut Report, budget: u32, found: &[Vec<Found>], number: us
     report.against(&samples("time to order the moves", "ms", &ordered), "allowed: 1 s", 1e3);
 }
 
-/// Time that this thread has had a processor.
+/// CPU time used by this thread.
 pub(crate) fn now() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    // Neither is ever below zero, nor are nanoseconds more than a second.
+    // Neither field is negative, and the nanoseconds are less than a second.
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0))
 }

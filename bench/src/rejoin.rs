@@ -1,10 +1,10 @@
-//! `rejoin`: the hub is killed and loses its disk, all but the folder with its authority's key; how long until the one
-//! started in its place has the full picture again.
+//! `rejoin`: time until a new hub has the complete fleet state, after the old one is killed and loses its
+//! whole disk except the folder with the CA key.
 //!
-//! A fleet of real agents on loopback, with the runtime `simulated`. One application was given to the hub, whose home is
-//! gone with the disk, and one to an agent. Each trial notes, from the start of the new process, when it lists all nodes
-//! as ready, the facts of all their hosts, and all replicas, ready and under the tokens they had: no workload may be
-//! touched.
+//! The fleet consists of real agents on loopback, with the runtime `simulated`. One application is applied at
+//! the hub, so its home is lost with the disk; another is applied at an agent. Each trial measures from the
+//! start of the new process until it lists all nodes as ready, the facts of all hosts, and all replicas. The
+//! replicas must be ready and keep their fencing tokens: no workload may be disturbed.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -21,21 +21,21 @@ const LOOKS: Looks = Looks { deadline: Duration::from_secs(120), pause: Duration
 /// Options of `rejoin`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Trials: times the hub loses its disk.
+    /// Number of trials; each wipes the hub's disk.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     trials: u32,
     /// Clusters.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     clusters: u32,
-    /// Agents in each.
+    /// Agents per cluster.
     #[arg(long, default_value_t = 25, value_parser = clap::value_parser!(u32).range(1..=200))]
     nodes: u32,
-    /// How long the hub is away, in seconds.
+    /// Downtime of the hub, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(0..=3_600))]
     away: u64,
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let mut rejoin = Rejoin::start(options)?;
     let mut figures = [Vec::new(), Vec::new(), Vec::new(), Vec::new()];
@@ -63,7 +63,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     Ok(report)
 }
 
-/// Where each replica is, and under which token.
+/// The node and fencing token of each replica.
 type Picture = BTreeMap<String, String>;
 
 struct Rejoin {
@@ -91,7 +91,8 @@ impl Rejoin {
         Ok(rejoin)
     }
 
-    /// When the new hub was ready, listed all nodes, all facts, and everything.
+    /// Returns the times until the new hub was ready, listed all nodes, listed all facts, and listed all
+    /// replicas.
     fn trial(&mut self, away: Duration) -> Result<[Duration; 4], Error> {
         self.stage.fleet.kill(None);
         for entry in std::fs::read_dir(self.stage.fleet.hub_state())? {
@@ -127,19 +128,19 @@ impl Rejoin {
         Ok([ready, nodes, facts, full])
     }
 
-    /// Whether all nodes are listed, and ready.
+    /// Returns `true` if all nodes are listed as ready.
     fn nodes(&self) -> Result<bool, Error> {
         let nodes: Vec<NodeView> = self.stage.get(&["nodes"])?;
         Ok(nodes.iter().filter(|node| node.ready).count() == self.agents)
     }
 
-    /// Whether the hosts of all nodes are described.
+    /// Returns `true` if the host facts of all nodes are listed.
     fn facts(&self) -> Result<bool, Error> {
         let nodes: Vec<NodeView> = self.stage.get(&["nodes", "-l", "fact/kernel"])?;
         Ok(nodes.len() == self.agents)
     }
 
-    /// All replicas that are ready.
+    /// Returns the node and fencing token of each ready replica.
     fn picture(&self) -> Result<Picture, Error> {
         let replicas: Vec<ReplicaView> = self.stage.get(&["replicas"])?;
         let ready = replicas.into_iter().filter(|replica| replica.ready);
@@ -156,7 +157,7 @@ impl Rejoin {
     }
 }
 
-/// One replica for each agent.
+/// An application with `replicas` replicas; callers pass the number of agents.
 fn app(name: &str, replicas: usize) -> serde_json::Value {
     let container = serde_json::json!({
         "name": "work", "image": "work",

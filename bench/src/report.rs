@@ -1,4 +1,5 @@
-//! What every benchmark reports: rows of one schema, as a table or as JSON, and whether they pass their bars.
+//! The report of a benchmark: rows in a common schema, printed as a table or JSON and checked against their
+//! bars.
 
 use std::fmt::Write as _;
 
@@ -7,46 +8,46 @@ use serde::Serialize;
 use crate::bars::Bars;
 use crate::machine;
 
-/// How to print.
+/// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Output {
-    /// For people.
+    /// A human-readable table.
     Table,
-    /// One array of rows.
+    /// A JSON array of rows.
     Json,
 }
 
 /// The other side of a comparison.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(crate) struct Reference {
-    /// Who.
+    /// Name of the reference.
     pub(crate) name: String,
     /// Its median, in the row's unit.
     pub(crate) value: f64,
-    /// Whether it was measured in the same run, or is a published figure.
+    /// True if measured in the same run; false for a published figure.
     pub(crate) same_run: bool,
 }
 
-/// One figure.
+/// One metric of one case.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(crate) struct Row {
     /// Commit measured; `-dirty` when the tree had changes.
     pub(crate) commit: String,
     /// Build profile.
     pub(crate) profile: &'static str,
-    /// Kernel, processor, cores, and the setting of the run.
+    /// Kernel, CPU, cores, and the settings of the run.
     pub(crate) machine: String,
-    /// Seed of whatever was random.
+    /// Random seed.
     pub(crate) seed: u64,
-    /// Subcommand.
+    /// Name of the benchmark's subcommand.
     pub(crate) bench: &'static str,
-    /// What was measured.
+    /// The measured case.
     pub(crate) case: String,
-    /// Size of the work behind one sample.
+    /// Amount of work per sample.
     pub(crate) n: u64,
-    /// Which figure of it.
+    /// Name of the metric.
     pub(crate) metric: &'static str,
-    /// Its unit.
+    /// Unit of the metric.
     pub(crate) unit: &'static str,
     /// Median of the samples.
     pub(crate) median: f64,
@@ -54,20 +55,20 @@ pub(crate) struct Row {
     pub(crate) worst: f64,
     /// One value per round.
     pub(crate) samples: Vec<f64>,
-    /// What it is compared with.
+    /// The reference that this row is compared with.
     pub(crate) reference: Option<Reference>,
-    /// Median over the rounds of sample by reference of the same round; of the medians if the reference is
-    /// published.
+    /// Median of the per-round ratios of sample to reference. For a published reference, the ratio of the
+    /// median to it.
     pub(crate) ratio: Option<f64>,
     /// Largest ratio that passes.
     pub(crate) bar: Option<f64>,
-    /// Ratio aimed for, beyond the bar.
+    /// Target ratio, stricter than the bar.
     pub(crate) stretch: Option<f64>,
-    /// Whether the bar holds; absent without a bar.
+    /// True if the bar is met; absent without a bar.
     pub(crate) pass: Option<bool>,
 }
 
-/// Rows of one benchmark, being collected.
+/// Collects the rows of one benchmark.
 #[derive(Debug)]
 pub(crate) struct Report {
     bench: &'static str,
@@ -79,35 +80,35 @@ pub(crate) struct Report {
     rows: Vec<Row>,
 }
 
-/// Samples of one figure, one per round.
+/// Samples of one metric, one per round.
 #[derive(Debug, Clone)]
 pub(crate) struct Samples {
-    /// What was measured.
+    /// The measured case.
     pub(crate) case: String,
-    /// Which figure of it.
+    /// Name of the metric.
     pub(crate) metric: &'static str,
-    /// Its unit.
+    /// Unit of the metric.
     pub(crate) unit: &'static str,
     /// One value per round.
     pub(crate) values: Vec<f64>,
 }
 
 impl Report {
-    /// An empty report of the benchmark `bench` with `n` pieces of work per sample. `setting` is what else the
-    /// figures depend on; it is shown with the machine.
+    /// Creates an empty report for `bench`, with `n` units of work per sample. `setting` describes other
+    /// parameters that affect the results; it is shown next to the machine.
     #[must_use]
     pub(crate) fn new(bench: &'static str, seed: u64, n: u64, setting: &str, bars: Bars) -> Self {
         let (commit, machine) = (machine::commit(), format!("{}, {setting}", machine::describe()));
         Self { bench, seed, n, commit, machine, bars, rows: Vec::new() }
     }
 
-    /// Adds a figure without comparison.
+    /// Adds a row without a reference.
     pub(crate) fn add(&mut self, samples: &Samples) {
         let row = self.row(samples);
         self.rows.push(row);
     }
 
-    /// Adds a figure of ours compared with one of another side measured in the same rounds.
+    /// Adds a row that compares our samples with another side's from the same rounds.
     pub(crate) fn compare(&mut self, ours: &Samples, theirs: &Samples) {
         let pairs = ours.values.iter().zip(&theirs.values);
         let ratio = median(&pairs.map(|(ours, theirs)| ours / theirs).collect::<Vec<_>>());
@@ -123,7 +124,7 @@ impl Report {
         self.rows.push(row);
     }
 
-    /// Adds a figure of ours compared with one that is not measured: published, or set by the configuration.
+    /// Adds a row that compares our samples with a fixed value, published or configured.
     pub(crate) fn against(&mut self, ours: &Samples, name: &str, value: f64) {
         let mut row = self.row(ours);
         let ratio = row.median / value;
@@ -137,14 +138,14 @@ impl Report {
         self.rows.push(row);
     }
 
-    /// Whether every bar holds and none was left out.
+    /// Returns `true` if every bar of this benchmark was measured and met.
     #[must_use]
     pub(crate) fn passes(&self) -> bool {
         let measured = self.rows.iter().filter(|row| row.bar.is_some()).count();
         measured == self.bars.count(self.bench) && self.rows.iter().all(|row| row.pass != Some(false))
     }
 
-    /// The report as text.
+    /// Renders the report as text.
     ///
     /// # Errors
     /// Never in practice: the rows are plain data.
@@ -210,7 +211,7 @@ fn cells(row: &Row) -> [String; 9] {
         (Some(false), _) => "FAIL",
         (None, _) => "",
     };
-    // Small figures keep two places behind the point.
+    // Small values get two decimal places.
     let figure = |value: f64| if value.abs() < 10.0 { format!("{value:.2}") } else { format!("{value:.1}") };
     [
         row.case.clone(),
@@ -238,8 +239,8 @@ pub(crate) fn median(values: &[f64]) -> f64 {
     }
 }
 
-/// The mean, and how far the true one may be from it with 95 % confidence, by Student's distribution. Fewer than two values say
-/// nothing.
+/// Returns the mean and the half-width of its 95 % confidence interval (Student's t). The half-width is
+/// infinite with fewer than two values.
 #[must_use]
 #[allow(clippy::cast_precision_loss)]
 pub(crate) fn confidence(values: &[f64]) -> (f64, f64) {
@@ -250,7 +251,8 @@ pub(crate) fn confidence(values: &[f64]) -> (f64, f64) {
     }
     let freedom = count - 1.0;
     let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / freedom;
-    // The quantile by its expansion in 1 / freedom (Abramowitz and Stegun, 26.7.5): 0.1 % off at nine degrees, less above.
+    // Series expansion of the t quantile in 1 / freedom (Abramowitz and Stegun, 26.7.5). The error is 0.1 %
+    // at nine degrees of freedom, and less above.
     let z = 1.959_964_f64;
     let first = (z.powi(3) + z) / 4.0;
     let second = (5.0 * z.powi(5) + 16.0 * z.powi(3) + 3.0 * z) / 96.0;
@@ -291,7 +293,7 @@ mod tests {
     #[test]
     fn ratio_compares_rounds_pair_by_pair() {
         let mut report = report(1.2);
-        // The second round was slow for both sides; that must not show.
+        // The second round was slow for both sides, which must not affect the ratio.
         report.compare(&samples("ours", &[11.0, 110.0, 11.0]), &samples("theirs", &[10.0, 100.0, 10.0]));
         let row = &report.rows[0];
         assert!((row.ratio.unwrap() - 1.1).abs() < 1e-9);

@@ -1,4 +1,5 @@
-//! `simulator`: how much faster than real time whole fleets are played on one core, and where the time goes.
+//! `simulator`: speed of whole-fleet simulation on one core relative to real time, with a profile by event
+//! kind.
 
 use clap::Args;
 use codeco_simulations::fleet::{Pace, builtin_called, pace};
@@ -7,17 +8,18 @@ use codeco_simulations::peak_megabytes;
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 
-/// The scenario that is played.
+/// The simulated scenario.
 const SCENARIO: &str = "churn";
-/// What is told of where time goes: the dearest kinds of events.
+/// Number of event kinds in the profile, most expensive first.
 const SHARES: usize = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Nodes of each fleet, in clusters of a hundred. Peaks of memory are those of the process, so the largest comes last.
+    /// Fleet sizes in nodes, in clusters of a hundred. The largest runs last, because peak memory is measured
+    /// per process.
     #[arg(long, value_delimiter = ',', default_values_t = [1_000, 10_000])]
     nodes: Vec<usize>,
-    /// Virtual seconds in which nodes and applications come and go.
+    /// Virtual seconds of node and application churn.
     #[arg(long, default_value_t = 60.0)]
     seconds: f64,
 }
@@ -31,7 +33,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     sizes.dedup();
     for nodes in sizes {
         let mut scenario = scenario.clone();
-        // As much happens to each node, however many there are.
+        // Scale the scenario so that the event rate per node is the same at every size.
         let played = scenario.fleet.clusters * scenario.fleet.nodes;
         let times = nodes as f64 / played as f64;
         scenario.users.apps = (scenario.users.apps * nodes).div_ceil(played);
@@ -51,7 +53,7 @@ fn add(report: &mut Report, nodes: usize, pace: &Pace) {
     let case = format!("fleet × {nodes}");
     let samples = |metric, unit, value| Samples { case: case.clone(), metric, unit, values: vec![value] };
     let each = 1_000.0 * pace.churn.took_s / pace.churn.played_s;
-    // A hundred times real time at a thousand nodes, ten times at ten thousand.
+    // The bar is 100 times real time at 1,000 nodes, and 10 times at 10,000.
     let allowed = if nodes <= 1_000 { 10.0 } else { 100.0 };
     let name = format!("allowed: {allowed:.0} ms");
     report.against(&samples("a virtual second takes", "ms", each), &name, allowed);

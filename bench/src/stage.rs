@@ -1,4 +1,4 @@
-//! A fleet of real agents on loopback, and the command line that speaks to it.
+//! A testbed for benchmarks: a fleet of real agents on loopback, driven through the command line.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 pub(crate) type Error = Box<dyn std::error::Error>;
 
-/// What fleet is wanted.
+/// Size and configuration of the fleet to start.
 pub(crate) struct Shape {
     pub(crate) clusters: u32,
     /// Agents in each cluster.
@@ -21,26 +21,26 @@ pub(crate) struct Shape {
     pub(crate) agent_args: Vec<OsString>,
 }
 
-/// How the fleet is looked at until it is as wanted.
+/// Settings for polling the fleet until a condition holds.
 pub(crate) struct Looks {
-    /// How long anything may take before the run is given up.
+    /// A wait that takes longer aborts the run.
     pub(crate) deadline: Duration,
-    /// Pause between two looks: what a figure may be too large by, with the time of one look.
+    /// Pause between two polls. A measured time may be too high by this plus the duration of one poll.
     pub(crate) pause: Duration,
 }
 
-/// See the module.
+/// A running fleet, and the command line context that points to it.
 pub(crate) struct Stage {
     program: Vec<OsString>,
     contexts: PathBuf,
     looks: Looks,
     pub(crate) fleet: LocalFleet,
-    // Last, so that the fleet has stopped when it is removed.
+    // Declared last, so that the fleet stops before its folder is removed.
     folder: tempfile::TempDir,
 }
 
 impl Stage {
-    /// Starts the fleet; the command line speaks to its hub.
+    /// Starts the fleet and points the command line at its hub.
     pub(crate) fn start(shape: Shape, looks: Looks) -> Result<Self, Error> {
         let folder = tempfile::tempdir()?;
         let program = vec![std::env::current_exe()?.into_os_string(), crate::CODECO.into()];
@@ -71,7 +71,8 @@ impl Stage {
         }
     }
 
-    /// The hub, or an agent: then no hub is reached, as when there is none.
+    /// Points the command line at the hub, or at the given agent. In that case the hub is unreachable, as if
+    /// there were none.
     pub(crate) fn speak_to(&self, agent: Option<String>) -> Result<(), Error> {
         let access = self.fleet.access()?;
         let server = if agent.is_some() { "https://127.0.0.1:9".to_owned() } else { access.server };
@@ -89,7 +90,7 @@ impl Stage {
         self.apply_all(std::slice::from_ref(manifest))
     }
 
-    /// Applies several in one file.
+    /// Applies several manifests as one file.
     pub(crate) fn apply_all(&self, manifests: &[serde_json::Value]) -> Result<(), Error> {
         let file = self.folder.path().join("apps.yaml");
         let documents: Vec<String> = manifests.iter().map(ToString::to_string).collect();
@@ -98,7 +99,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Runs a command; what it prints.
+    /// Runs a `codeco` command and returns its standard output.
     pub(crate) fn codeco(&self, arguments: &[&str]) -> Result<String, Error> {
         let (program, first) = self.program.split_first().ok_or("no program")?;
         let mut command = Command::new(program);
@@ -111,13 +112,13 @@ impl Stage {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// What `codeco get` lists.
+    /// Returns the items that `codeco get` lists.
     pub(crate) fn get<T: DeserializeOwned>(&self, what: &[&str]) -> Result<Vec<T>, Error> {
         let list: List<T> = serde_json::from_str(&self.codeco(&[&["get"], what, &["-o", "json"]].concat())?)?;
         Ok(list.items)
     }
 
-    /// Looks again and again until something is found.
+    /// Polls until the closure returns a value or the deadline passes.
     pub(crate) fn until<T>(
         &self,
         what: &str,
@@ -134,7 +135,7 @@ impl Stage {
     }
 }
 
-/// An application of one service, `work`, of this container, and how the service is placed.
+/// Builds an application with one service, `work`, from its container and placement settings.
 pub(crate) fn app(
     name: &str,
     container: &serde_json::Value,

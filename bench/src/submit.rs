@@ -1,9 +1,9 @@
-//! `submit`: applications are applied at once; how long until all their replicas have been started.
+//! `submit`: time until all replicas have started, after many applications are applied at once.
 //!
-//! A hub and agents are real processes on loopback, and each promise is on a disk before it is made; only the replicas are
-//! simulated. Time counts from the start of `codeco apply` until the last replica's runtime has started it, by the nodes'
-//! clocks, which are one here. So it holds all there is between: the API, a copy of each application on a second member, bids,
-//! mandates, decisions, reservations.
+//! The hub and agents are real processes on loopback that persist every promise before making it; only the
+//! replicas are simulated. Time runs from the start of `codeco apply` until the runtime has started the last
+//! replica, by the nodes' clocks (here all the same clock). It therefore covers the API, the backup of each
+//! application on a second member, bids, mandates, decisions and reservations.
 
 use std::time::{Duration, Instant};
 
@@ -15,9 +15,9 @@ use crate::bars::Bars;
 use crate::report::{Report, Samples};
 use crate::stage::{self, Error, Looks, Shape, Stage};
 
-/// Looks cost processors that the fleet needs, and what counts is told with its time.
+/// Poll rarely: polling takes CPU from the fleet, and replicas report their own start times.
 const LOOKS: Looks = Looks { deadline: Duration::from_secs(120), pause: Duration::from_millis(500) };
-/// Replicas a second that are promised.
+/// The bar, in replicas started per second.
 const PROMISED: f64 = 1_500.0;
 
 /// Options of `submit`.
@@ -29,15 +29,15 @@ pub(crate) struct Options {
     /// Applications that are applied at once.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100))]
     apps: u32,
-    /// Replicas of each.
+    /// Replicas per application.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=256))]
     replicas: u32,
-    /// How often.
+    /// Number of rounds.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let shape =
         Shape { clusters: 1, nodes: options.nodes, runtime: RuntimeKind::Simulated, agent_args: Vec::new() };
@@ -65,7 +65,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     Ok(report)
 }
 
-/// Seconds until all are started, and until somebody who asks now and then has heard that they are ready.
+/// Returns the seconds until all replicas have started, and until a polling client sees them all ready.
 fn submit(stage: &Stage, options: &Options, round: u32, wanted: usize) -> Result<(f64, f64), Error> {
     let name = |app: u32| format!("burst-{round}-{app}");
     let apps: Vec<_> = (0..options.apps).map(|number| app(&name(number), options.replicas)).collect();

@@ -1,23 +1,23 @@
-//! What a process has used, as Linux tells it.
+//! CPU and memory usage of a process, read from `/proc`.
 
 use crate::stage::Error;
 
-/// Parts of a second in which Linux tells processor time to programs, on every machine this runs on (proc(5)).
+/// Clock ticks per second in `/proc` CPU times; the same on every supported machine (proc(5)).
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Of a process, since it began.
+/// Resource usage of a process.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Usage {
-    /// Processor time in seconds.
+    /// CPU time since the process started, in seconds.
     pub(crate) seconds: f64,
     /// Resident memory in MiB.
     pub(crate) memory: f64,
 }
 
-/// Reads it.
+/// Reads the usage of a process.
 pub(crate) fn usage(pid: u32) -> Result<Usage, Error> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The name may hold spaces and brackets: columns are counted from behind the last bracket.
+    // The command name may contain spaces and parentheses, so count columns after the last parenthesis.
     let columns: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
     let ticks = |at: usize| columns.get(at).and_then(|word| word.parse::<f64>().ok()).unwrap_or(0.0);
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;

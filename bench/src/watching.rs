@@ -1,8 +1,9 @@
-//! `watching`: what an agent costs beside many pods of others in its cluster. It watches its own node alone.
+//! `watching`: resource use of an agent in a cluster with many foreign pods (pods that CODECO does not
+//! manage). An agent watches only its own node.
 //!
-//! A real API server, nodes and pods that kwok plays, and real agents on some of the nodes. After everything has settled, each
-//! round notes of every agent its memory, its processor time, and its requests as the API server has written them down. A few
-//! of the others' pods are made anew all the time, as in a cluster that is used.
+//! The API server is real, kwok simulates nodes and pods, and real agents run for some of the nodes. Once the
+//! cluster has settled, each round records every agent's memory, CPU time, and requests in the API server's
+//! audit log. A few foreign pods are recreated all the time, as in a cluster in use.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use crate::stage::{Error, Looks, Shape, Stage};
 use crate::usage::{Usage, usage};
 
 const LOOKS: Looks = Looks { deadline: Duration::from_secs(300), pause: Duration::from_millis(250) };
-/// Pods made with one request of kubectl.
+/// Pods created per kubectl call.
 const BATCH: usize = 500;
 
 /// Options of `watching`.
@@ -27,10 +28,10 @@ pub(crate) struct Options {
     /// Nodes in the cluster.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=5_000))]
     nodes: u32,
-    /// Pods of others on them.
+    /// Pods in the cluster that CODECO does not manage.
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(0..=100_000))]
     pods: u32,
-    /// Nodes that have an agent here.
+    /// Nodes that run an agent.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     agents: u32,
     /// Rounds.
@@ -41,11 +42,11 @@ pub(crate) struct Options {
     seconds: u64,
 }
 
-/// Requests of agents so far.
+/// Counts the agents' requests in the audit log.
 fn requests(log: &Path) -> Result<usize, Error> {
     let text = std::fs::read_to_string(log)?;
     let lines = text.lines().filter(|line| line.contains("\"userAgent\":\"codeco/"));
-    // A watch is written down twice.
+    // A watch is logged twice.
     Ok(lines.filter(|line| !line.contains("\"stage\":\"ResponseStarted\"")).count())
 }
 
@@ -78,7 +79,7 @@ fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
     Ok(())
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let tools = Tools::ready(&mut |what| eprintln!("{what}"))?;
     let folder = tempfile::tempdir()?;

@@ -1,7 +1,7 @@
-//! Contexts: which hub the command talks to, whom it trusts there, and with which token.
+//! Contexts: the hub to connect to, the certificate authority to trust, and the token to use.
 //!
-//! One file, `$CODECO_CONFIG` or `~/.config/codeco/contexts.yaml`. It holds tokens, so only its owner may read it, and
-//! it is replaced as a whole or not at all.
+//! All contexts are in one file, `$CODECO_CONFIG` or `~/.config/codeco/contexts.yaml`. The file holds tokens,
+//! so only its owner may read it. It is replaced atomically.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -13,28 +13,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::{ExitClass, Failure};
 
-/// Largest file read, in bytes: hundreds of contexts.
+/// Maximum size of the file, in bytes. Enough for hundreds of contexts.
 const FILE_LEN_MAX: u64 = 1 << 20;
 
-/// A hub to talk to.
+/// Address and credentials of one hub.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Context {
-    /// Name.
+    /// Name of the context.
     pub(crate) name: String,
-    /// Where the hub listens, `https://host:port`.
+    /// URL of the hub: `https://host:port`.
     pub(crate) server: String,
-    /// Certificate of the fleet's authority, PEM. Nobody else is believed.
+    /// Certificate of the fleet's authority, in PEM. No other authority is trusted.
     pub(crate) ca: String,
     /// API token.
     pub(crate) token: String,
-    /// Where other members of the fleet listen, asked in turn when the hub cannot be reached.
+    /// URLs of other members of the fleet, tried in turn when the hub is unreachable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) members: Vec<String>,
 }
 
 impl Context {
-    /// Role the token's text names: for people, the hub decides.
+    /// Returns the role named in the token's text. For display only; the hub decides the actual role.
     pub(crate) fn role(&self) -> &str {
         self.token.split('.').nth(1).unwrap_or("unknown")
     }
@@ -44,25 +44,25 @@ impl Context {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Contexts {
-    /// The one in use.
+    /// Name of the current context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) current: Option<String>,
-    /// All of them.
+    /// All saved contexts.
     #[serde(default)]
     pub(crate) contexts: Vec<Context>,
 }
 
-/// The file to use when nobody says which.
+/// Returns the default path of the contexts file.
 pub(crate) fn default_path() -> PathBuf {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config = set("XDG_CONFIG_HOME").or_else(|| set("HOME").map(|home| home.join(".config")));
     config.unwrap_or_else(|| PathBuf::from(".config")).join("codeco").join("contexts.yaml")
 }
 
-/// Adds `context`, in place of one of the same name, and makes it the one in use. Atomic and durable.
+/// Saves `context`, replacing any of the same name, and makes it current. Atomic and durable.
 ///
 /// # Errors
-/// The file as it is cannot be read, or not be replaced; it is as before then.
+/// The file cannot be read or replaced. It is unchanged in that case.
 pub(crate) fn save_and_use(path: &Path, context: Context) -> Result<(), Failure> {
     let mut contexts = Contexts::load(path)?;
     contexts.current = Some(context.name.clone());
@@ -74,7 +74,7 @@ pub(crate) fn save_and_use(path: &Path, context: Context) -> Result<(), Failure>
 }
 
 impl Contexts {
-    /// Reads the file; none is no contexts.
+    /// Reads the file. A missing file yields no contexts.
     pub(crate) fn load(path: &Path) -> Result<Self, Failure> {
         let content = match read_private(path, FILE_LEN_MAX) {
             Ok(content) => content,
@@ -105,7 +105,7 @@ impl Contexts {
         write_private(path, text.as_bytes()).map_err(|error| of_file(&error))
     }
 
-    /// The context called `name`, or the one in use.
+    /// Returns the context called `name`, or the current context.
     pub(crate) fn pick(&self, name: Option<&str>, path: &Path) -> Result<&Context, Failure> {
         let wanted = name.or(self.current.as_deref()).ok_or_else(|| {
             let message = format!("no context is in use: {} names none", path.display());

@@ -1,4 +1,4 @@
-//! `codeco hub` and `codeco agent`: the long-running programs, and the small helpers of the process runtime.
+//! The daemons (`codeco hub`, `agent` and `scheduler`) and the helper programs of the process runtime.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -37,14 +37,14 @@ pub(crate) struct AgentCommand {
 /// Options of `codeco scheduler`.
 #[derive(Debug, Args)]
 pub(crate) struct SchedulerCommand {
-    /// The cluster: a kubeconfig file, or that of the own pod.
+    /// Path of the cluster's kubeconfig file, or in-cluster to use the pod's own credentials.
     #[arg(long, env = "KUBECONFIG", default_value = "in-cluster", value_name = "FILE")]
     kubeconfig: String,
-    /// What it may do: observe (tell what it would have done), place (give nodes to pods that ask for it) or move (end
-    /// pods for more important ones, too).
+    /// Permitted actions: observe (only report the placements it would make), place (bind pods that request
+    /// this scheduler) or move (also preempt pods in favour of more important ones).
     #[arg(long, env = "CODECO_AUTHORITY", default_value_t)]
     authority: Authority,
-    /// Pods with this `schedulerName` ask for it.
+    /// Schedule the pods whose `schedulerName` is this name.
     #[arg(long = "scheduler-name", value_name = "NAME", default_values = SCHEDULER_NAMES)]
     names: Vec<String>,
     #[command(flatten)]
@@ -104,7 +104,7 @@ impl SchedulerCommand {
             let client = codeco_actors::kubernetes::client(&kubeconfig).await;
             let client = client.map_err(|error| format!("kubeconfig {kubeconfig}: {error}"))?;
             let options = SchedulerOptions { names, authority };
-            // Nobody else gives away room of this cluster.
+            // No other component reserves capacity in this cluster, so the channel stays empty.
             let (_, mut holds) = tokio::sync::mpsc::channel(1);
             scheduler::run(client, options, report, &mut holds, stop).await;
             Ok(())
@@ -121,7 +121,7 @@ fn print_config<T: serde::Serialize>(options: &T, session: &mut Session<'_>) -> 
     Ok(session.stdout.write_all(text.as_bytes())?)
 }
 
-/// This very program, called as guard and as shim.
+/// Builds the command lines that run this executable as guard and as shim.
 fn helpers() -> Result<Helpers, String> {
     let mut own = crate::own_command().map_err(|e| format!("where this program is cannot be told: {e}"))?;
     let with = |word: &str| {
@@ -134,8 +134,8 @@ fn helpers() -> Result<Helpers, String> {
     Ok(Helpers { guard, shim })
 }
 
-/// Runs `codeco guard …` and `codeco shim …`, which take raw arguments and must start before any thread does.
-/// `None` if the arguments ask for something else.
+/// Runs `codeco guard`, `shim` or `give`. These helpers take raw arguments and must start before any thread
+/// does. Returns `None` for any other command.
 pub(crate) fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     let (word, rest) = arguments.split_first()?;
     match word.to_str()? {

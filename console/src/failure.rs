@@ -1,4 +1,4 @@
-//! What a command failed with: what happened, to which object, what to do next, and the exit code of its class.
+//! The error type of commands: message, affected object, suggested next step and exit code.
 
 use std::fmt::Write as _;
 use std::io;
@@ -8,25 +8,25 @@ use codeco_protocol::api::{ErrorBody, ErrorCode, ManifestError, codes};
 /// Exit codes. Stable: scripts rely on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExitClass {
-    /// Nothing failed; also when whoever reads our output has closed it.
+    /// Success. Also used when the reader has closed the output pipe.
     Done,
-    /// Anything else.
+    /// Any error without a more specific class.
     Error,
-    /// The command was called wrongly.
+    /// Invalid command line.
     Usage,
-    /// The object is not there.
+    /// The object does not exist.
     NotFound,
-    /// The hub refused: no token, or a role that may not do this.
+    /// The hub denied the request: no token, or a role without permission.
     Refused,
     /// The hub cannot be reached.
     Unreachable,
-    /// The manifest is wrong.
+    /// The manifest is invalid.
     InvalidManifest,
-    /// Somebody did not answer in time.
+    /// A request or wait timed out.
     Timeout,
     /// `plan --detailed-exitcode`: applying would change something. The process exits with 2, as terraform does.
     Changes,
-    /// `doctor`: something was found that does not work. The process exits with 1.
+    /// `doctor`: a check failed. The process exits with 1.
     Ailing,
     /// The exit code of a command that `exec` has run.
     Status(u8),
@@ -48,18 +48,19 @@ impl ExitClass {
         }
     }
 
-    /// Whether nothing failed: then nothing is written to standard error.
+    /// Returns `true` if the class reports a result and not an error. Nothing is written to standard error
+    /// then.
     pub(crate) fn is_answer(self) -> bool {
         matches!(self, Self::Done | Self::Changes | Self::Ailing | Self::Status(_))
     }
 }
 
-/// Why a command failed.
+/// The reason why a command failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Failure {
     /// Class, for the exit code.
     pub(crate) class: ExitClass,
-    /// For people.
+    /// Human-readable details.
     pub(crate) body: ErrorBody,
 }
 
@@ -76,7 +77,7 @@ impl Failure {
         Self::new(ExitClass::Usage, codes::USAGE, message)
     }
 
-    /// `object` such as `app/web` is not there.
+    /// Builds the error for a missing `object`, such as `app/web`.
     pub(crate) fn not_found(object: impl Into<String>) -> Self {
         let object = object.into();
         let mut failure = Self::new(ExitClass::NotFound, codes::NOT_FOUND, format!("{object} was not found"));
@@ -108,7 +109,7 @@ impl Failure {
         self
     }
 
-    /// What the hub answered with `status`.
+    /// Builds the failure for an error response with the HTTP status `status`.
     pub(crate) fn answered(status: u16, body: ErrorBody) -> Self {
         let class = match status {
             400 | 405 | 413 => ExitClass::Usage,
@@ -122,7 +123,7 @@ impl Failure {
         Self { class, body }
     }
 
-    /// As it is written to standard error.
+    /// Formats the failure for standard error.
     pub(crate) fn to_text(&self) -> String {
         let mut text = String::new();
         for detail in &self.body.details {

@@ -1,13 +1,13 @@
-//! What the command makes of arbitrary bytes in its file of contexts: a door for `codeco-fuzz`, and for nobody else.
+//! Fuzzing entry points for the contexts file parser. Only `codeco-fuzz` uses them.
 
 use std::path::Path;
 
 use crate::contexts::{Context, Contexts};
 
-/// Reads a file of contexts, and picks the one in use.
+/// Parses a contexts file and selects the current context.
 ///
 /// # Errors
-/// What is wrong with it, for people.
+/// A human-readable description of the parse error.
 pub fn contexts(content: &[u8]) -> Result<usize, String> {
     let contexts = Contexts::parse(content).map_err(|error| error.to_string())?;
     if let Ok(context) = contexts.pick(None, Path::new("contexts.yaml")) {
@@ -16,7 +16,7 @@ pub fn contexts(content: &[u8]) -> Result<usize, String> {
     Ok(contexts.contexts.len())
 }
 
-/// A file of contexts.
+/// Returns a valid sample of a contexts file.
 #[must_use]
 pub fn contexts_sample() -> String {
     let context = |name: &str| Context {

@@ -1,7 +1,7 @@
-//! The `codeco` command, as a library: the program itself is a few lines, and so are programs that contain it, such as
-//! the benchmarks and the end-to-end tests.
+//! The `codeco` command as a library. The binary is a thin wrapper, and the benchmarks and end-to-end tests
+//! embed the command in the same way.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
-// A `Failure` carries all that a person needs; it is made at most once a call.
+// A `Failure` is large because it holds the full error report, but at most one is created per command.
 #![allow(clippy::result_large_err)]
 
 mod client;
@@ -34,19 +34,19 @@ use clap_complete::Shell;
 use failure::{ExitClass, Failure};
 use session::Session;
 
-/// Places applications on many edge clusters, and explains where and why.
+/// Place applications on many edge clusters, and explain each placement.
 ///
-/// Exit codes: 0 done, 1 error, 2 called wrongly, 3 not found, 4 refused, 5 hub unreachable, 6 invalid manifest,
-/// 7 timeout.
+/// Exit codes: 0 success, 1 error, 2 invalid usage, 3 not found, 4 access denied, 5 hub unreachable, 6
+/// invalid manifest, 7 timeout.
 #[derive(Debug, Parser)]
 #[command(name = "codeco", version, arg_required_else_help = true)]
 struct Cli {
     /// Context to use instead of the current one.
     #[arg(long, global = true, env = "CODECO_CONTEXT", value_name = "NAME")]
     context: Option<String>,
-    /// File of contexts [default: ~/.config/codeco/contexts.yaml].
+    /// Path of the contexts file [default: ~/.config/codeco/contexts.yaml].
     #[arg(long, global = true, env = "CODECO_CONFIG", value_name = "FILE")]
-    // Not a path: clap refuses an empty one, and an empty variable means that none is set.
+    // Not a `PathBuf`: clap rejects an empty path, but an empty variable should mean unset.
     contexts: Option<OsString>,
     #[command(subcommand)]
     command: Command,
@@ -54,41 +54,42 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a whole fleet on this machine: a hub and agents as real processes.
+    /// Run a complete fleet on this machine, with a hub and agents as separate processes.
     Dev(dev::DevCommand),
     /// Run a hub.
     Hub(Box<daemons::HubCommand>),
     /// Run a node agent.
     Agent(Box<daemons::AgentCommand>),
-    /// Give nodes to pods of a Kubernetes cluster, or tell what that would change, beside the scheduler that is there.
+    /// Schedule pods in a Kubernetes cluster, or report what would change, alongside the existing scheduler.
     Scheduler(Box<daemons::SchedulerCommand>),
     /// Install a hub or agents on a Kubernetes cluster, without Helm.
     #[command(subcommand)]
     Install(install::InstallCommand),
-    /// Have a Kubernetes cluster join the fleet: admit its nodes, and install an agent on each.
+    /// Add a Kubernetes cluster to the fleet: create a join token and install an agent on each node.
     Join(install::JoinArgs),
-    /// Watch a fleet: clusters, actors, applications, decisions. `?` lists the keys.
+    /// Show a live dashboard of clusters, actors, applications and decisions. Press `?` for the keys.
     Top(top::TopArgs),
     #[command(flatten)]
     Ask(commands::Command),
-    /// Print a script that completes commands in a shell.
+    /// Print a shell completion script.
     Completion {
-        /// The shell.
+        /// Shell to generate the script for.
         shell: Shell,
     },
 }
 
-/// Words that come before those of `codeco` when this program calls itself.
+/// Arguments that precede those of `codeco` when this executable re-invokes itself.
 static PREFIX: OnceLock<Vec<OsString>> = OnceLock::new();
 
-/// How this program calls itself as `codeco`.
+/// Returns the command line that runs this executable as `codeco`.
 pub(crate) fn own_command() -> io::Result<Vec<OsString>> {
     let mut command = vec![std::env::current_exe()?.into_os_string()];
     command.extend(PREFIX.get().into_iter().flatten().cloned());
     Ok(command)
 }
 
-/// The program `codeco`. Called `codeco-agent`, as in an image of that, it is the agent's own program.
+/// Entry point of the `codeco` binary. If invoked as `codeco-agent`, as in the agent's image, it runs the
+/// agent instead.
 #[must_use]
 pub fn program() -> ExitCode {
     let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
@@ -98,7 +99,7 @@ pub fn program() -> ExitCode {
     main_after(&[])
 }
 
-/// The whole program: reads the process's arguments after the first `prefix.len()` and does what they say.
+/// Runs `codeco` with the process's arguments, skipping the first `prefix.len()` of them.
 #[must_use]
 pub fn main_after(prefix: &[&str]) -> ExitCode {
     let set = PREFIX.set(prefix.iter().map(OsString::from).collect());
@@ -107,7 +108,7 @@ pub fn main_after(prefix: &[&str]) -> ExitCode {
     if let Some(code) = daemons::helper(&arguments) {
         return code;
     }
-    // None is locked: threads of a command may write too.
+    // The streams are not locked, because a command's threads may write to them too.
     let (mut stdin, mut stdout, mut stderr) = (io::stdin(), io::stdout(), io::stderr());
     let paint = stdout.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let session = Session {
@@ -122,15 +123,15 @@ pub fn main_after(prefix: &[&str]) -> ExitCode {
     ExitCode::from(run(arguments, session).code())
 }
 
-/// How people have called this program, for its help.
+/// Returns the command name to show in the help.
 fn called() -> &'static str {
     let path = std::env::args_os().next().map(PathBuf::from);
-    // kubectl calls whatever is named so for `kubectl codeco`.
+    // kubectl runs an executable of this name for `kubectl codeco`.
     let is_plugin = path.is_some_and(|path| path.file_stem().is_some_and(|name| name == "kubectl-codeco"));
     if is_plugin { "kubectl codeco" } else { "codeco" }
 }
 
-/// Understands `arguments`, does what they say, and tells why not.
+/// Parses `arguments`, runs the command and prints any error.
 fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) -> ExitClass {
     let cli = match Cli::try_parse_from(arguments) {
         Ok(cli) => cli,
@@ -153,13 +154,13 @@ fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) 
     };
     let Err(failure) = result else { return ExitClass::Done };
     if !failure.class.is_answer() {
-        // With standard error gone too, the exit code is all that is left to say it.
+        // If standard error is closed too, only the exit code reports the failure.
         let _ = session.stderr.write_all(failure.to_text().as_bytes());
     }
     failure.class
 }
 
-/// Help and version are answers; anything else was called wrongly.
+/// Prints a clap error. Help and version output count as success; anything else is a usage error.
 fn told(error: &clap::Error, session: &mut Session<'_>) -> ExitClass {
     let text = if session.paint { error.render().ansi().to_string() } else { error.render().to_string() };
     if error.use_stderr() {
@@ -171,7 +172,7 @@ fn told(error: &clap::Error, session: &mut Session<'_>) -> ExitClass {
 }
 
 fn completion(shell: Shell, session: &mut Session<'_>) -> Result<(), Failure> {
-    // clap panics when it cannot write, as it does into a closed pipe.
+    // Generate into a buffer, because clap panics on a write error such as a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "codeco", &mut script);
     Ok(session.stdout.write_all(&script)?)

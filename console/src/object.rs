@@ -1,4 +1,4 @@
-//! Objects as people name them: `app/NAME`, `app NAME`, `apps`, `rs`, …
+//! Parses object names on the command line: `app/NAME`, `app NAME`, `apps`, `rs`, …
 
 use std::fmt;
 
@@ -43,7 +43,7 @@ impl Kind {
         })
     }
 
-    /// Whether objects of this kind live in a namespace.
+    /// Returns `true` if objects of this kind belong to a namespace.
     pub(crate) fn namespaced(self) -> bool {
         matches!(self, Self::App | Self::Replica | Self::Decision)
     }
@@ -56,7 +56,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A kind, and perhaps a name: `KIND`, `KIND/NAME` or `KIND NAME`.
+/// Parses a kind and an optional name: `KIND`, `KIND/NAME` or `KIND NAME`.
 pub(crate) fn parse(words: &[String]) -> Result<(Kind, Option<String>), Failure> {
     match words {
         [word] => match word.split_once('/') {
@@ -70,7 +70,7 @@ pub(crate) fn parse(words: &[String]) -> Result<(Kind, Option<String>), Failure>
     }
 }
 
-/// The name of an object that must be of `kind`.
+/// Parses the name of an object that must be of `kind`.
 pub(crate) fn name_of(words: &[String], kind: Kind) -> Result<String, Failure> {
     match parse(words)? {
         (found, Some(name)) if found == kind => Ok(name),
@@ -78,7 +78,7 @@ pub(crate) fn name_of(words: &[String], kind: Kind) -> Result<String, Failure> {
     }
 }
 
-/// Checks a name that people wrote.
+/// Parses a command-line argument. Invalid input is a usage error.
 pub(crate) fn checked<T: std::str::FromStr>(text: &str) -> Result<T, Failure>
 where
     T::Err: fmt::Display,

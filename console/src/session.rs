@@ -1,4 +1,4 @@
-//! What a command works with: where contexts are, and where to write.
+//! The environment of a command: the contexts file and the standard streams.
 
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -11,9 +11,9 @@ use crate::client::Client;
 use crate::contexts::Contexts;
 use crate::failure::{ExitClass, Failure};
 
-/// The surroundings of one call of the command.
+/// The environment of one invocation.
 pub(crate) struct Session<'a> {
-    /// File of contexts.
+    /// Path of the contexts file.
     pub(crate) contexts: PathBuf,
     /// Context to use instead of the current one.
     pub(crate) context: Option<String>,
@@ -23,18 +23,18 @@ pub(crate) struct Session<'a> {
     pub(crate) stdout: &'a mut dyn Write,
     /// Standard error.
     pub(crate) stderr: &'a mut dyn Write,
-    /// Whether colours may be used.
+    /// True if output may be coloured.
     pub(crate) paint: bool,
 }
 
 impl Session<'_> {
-    /// A client of the context in use.
+    /// Creates a client for the current context.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         let contexts = Contexts::load(&self.contexts)?;
         Client::new(contexts.pick(self.context.as_deref(), &self.contexts)?)
     }
 
-    /// Believes the hub of the context in use from now on where its certificate is of one of these authorities (PEM).
+    /// Replaces the trusted certificate authorities of the current context with `authorities` (PEM).
     pub(crate) fn trust(&self, authorities: &str) -> Result<(), Failure> {
         if authorities.is_empty() {
             return Ok(());
@@ -47,7 +47,7 @@ impl Session<'_> {
         contexts.save(&self.contexts)
     }
 
-    /// Tells what the answer does not show.
+    /// Prints warnings, such as about incomplete results, to standard error.
     pub(crate) fn warn(&mut self, warnings: &[String]) -> Result<(), Failure> {
         for warning in warnings {
             writeln!(self.stderr, "warning: {}", crate::render::clean(warning))?;
@@ -55,7 +55,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Writes `value` for programs.
+    /// Writes `value` as JSON or YAML.
     pub(crate) fn write_value(&mut self, value: &impl Serialize, yaml: bool) -> Result<(), Failure> {
         let text = if yaml {
             serde_yaml_ng::to_string(value).map_err(|e| e.to_string())
@@ -67,22 +67,22 @@ impl Session<'_> {
     }
 }
 
-/// How to print.
+/// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum Output {
-    /// A table for people.
+    /// A human-readable table.
     #[default]
     Table,
     /// A table with more columns.
     Wide,
-    /// JSON, as the API answers it.
+    /// JSON, as returned by the API.
     Json,
-    /// The same as YAML.
+    /// YAML, with the same content as the JSON.
     Yaml,
 }
 
 impl Output {
-    /// For programs: `Some(true)` is YAML, `Some(false)` is JSON.
+    /// Returns `Some(true)` for YAML, `Some(false)` for JSON, and `None` for tables.
     pub(crate) fn yaml(self) -> Option<bool> {
         match self {
             Self::Table | Self::Wide => None,

@@ -22,45 +22,45 @@ pub use state::{OwnState, SealError, Sign, Signer, StateError, View, Views, veri
 use codeco_protocol::gossip::{Probe, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};
 
-/// What is believed of a member.
+/// Liveness of a member, according to the local failure detector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Liveness {
-    /// Heard lately.
+    /// Recently responsive.
     Alive,
-    /// Silent for longer than it should be.
+    /// Unresponsive for longer than expected.
     Suspect,
-    /// Silent for so long that it counts as gone, until it is heard again.
+    /// Declared failed, until it is reachable again.
     Dead,
-    /// Said good-bye.
+    /// Left gracefully.
     Left,
 }
 
-/// How a connection ended.
+/// The reason why a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Parting {
-    /// It broke.
+    /// The connection broke.
     Lost,
-    /// One of both ends has no use for it any more.
+    /// One end no longer needs the connection.
     Unneeded,
-    /// The member said good-bye.
+    /// The member left gracefully.
     Left,
 }
 
-/// What a membership is told.
+/// Input to the membership core.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MembershipInput {
-    /// Somebody has told of a member.
+    /// A member was discovered through another source.
     Known(Identity),
     /// A connection to a member is up.
     Connected(Identity),
-    /// It is gone.
+    /// A connection to a member has ended.
     Disconnected {
         /// The member.
         member: MemberId,
-        /// How it ended.
+        /// The reason.
         parting: Parting,
     },
-    /// A member that was to be dialled could not be reached.
+    /// Dialling a member failed.
     DialFailed(MemberId),
     /// A probe arrived over the member's connection.
     Probe {
@@ -76,13 +76,13 @@ pub enum MembershipInput {
         /// The rumor.
         rumor: Rumor,
     },
-    /// A member is to be forgotten.
+    /// Remove a member from the membership list.
     Forget(MemberId),
     /// Time has passed.
     Tick,
 }
 
-/// What a membership wants done.
+/// An action requested by the membership core.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MembershipOutput {
     /// Send a probe over the member's connection, as a datagram.
@@ -92,26 +92,26 @@ pub enum MembershipOutput {
         /// The probe.
         probe: Probe,
     },
-    /// Tell a member something, reliably and in order.
+    /// Send a rumor to a member, reliably and in order.
     Tell {
         /// The member.
         to: MemberId,
-        /// What.
+        /// The rumor.
         rumor: Rumor,
     },
-    /// Connect to a member, and say how it ended.
+    /// Connect to a member, and report the outcome as an input.
     Dial(Identity),
     /// The connection to a member is not needed any more.
     Drop(MemberId),
-    /// The connection to a member is of an earlier life of it: nobody answers there. To be closed.
+    /// Close the connection to a member: it leads to an earlier life and gets no answers.
     Outlived(MemberId),
-    /// A member is believed to be otherwise than before.
+    /// A member's liveness has changed.
     Changed {
         /// The member.
         member: Identity,
-        /// What is believed now.
+        /// The new liveness.
         liveness: Liveness,
     },
-    /// This member hears nobody (`true`), or somebody again.
+    /// This member has lost contact with all peers (`true`), or has regained contact (`false`).
     CutOff(bool),
 }

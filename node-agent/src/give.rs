@@ -1,12 +1,12 @@
-//! `codeco-agent give FOLDER USER`: makes a folder that of a user, given by number. Kubelet makes an agent's folder for root,
-//! and an image without a shell has nothing else to change that with.
+//! `codeco-agent give FOLDER USER`: changes the owner of a folder to a numeric user id. The kubelet creates
+//! the agent's folder as root, and an image without a shell has no `chown`.
 
 use std::ffi::OsString;
 use std::os::unix::fs::chown;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Does it. Only the folder itself changes hands: what is in it was made by its user.
+/// Runs the command. Only the folder itself changes owner; its contents were created by that user.
 #[must_use]
 pub fn run(arguments: &[OsString]) -> ExitCode {
     match give(arguments) {
@@ -37,7 +37,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let own = std::fs::metadata(folder.path()).unwrap().uid();
         let words = |user: &str| [folder.path().into(), OsString::from(user)];
-        // Anybody may give what is his to himself.
+        // Any user may chown their own file to themselves.
         give(&words(&own.to_string())).unwrap();
         assert!(give(&words("nobody")).unwrap_err().contains("nobody"));
         assert!(give(&["/nowhere".into(), "1".into()]).unwrap_err().contains("/nowhere"));

@@ -1,4 +1,5 @@
-//! The node agent as a program of its own, for images that hold nothing else. It is also its own guard and shim.
+//! Entry point of the standalone node agent, for images that contain nothing else. The same binary serves as
+//! guard and shim.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -8,7 +9,7 @@ use crate::guard::{self, GuardOptions};
 use clap::Parser;
 use codeco_actors::process::{DaemonOptions, run_daemon};
 
-/// Runs a CODECO node agent.
+/// Run a CODECO node agent.
 #[derive(Debug, Parser)]
 #[command(name = "codeco-agent", version)]
 struct Program {
@@ -18,7 +19,7 @@ struct Program {
     daemon: DaemonOptions,
 }
 
-/// Runs it, with the arguments of this process.
+/// Runs the agent with the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();

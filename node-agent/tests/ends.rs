@@ -1,4 +1,5 @@
-//! An end is proven: nothing that a copy has started is left, whatever session, user and environment that has taken.
+//! Tests that a confirmed stop leaves no process of a copy behind, even one that has changed its session,
+//! user or environment.
 
 #![allow(clippy::unwrap_used)]
 
@@ -13,10 +14,11 @@ use codeco_protocol::workload::PartitionPolicy;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use support::*;
 
-/// With a PID namespace where the machine allows one, and without.
+/// Pod specs with a PID namespace (if the machine allows one) and without.
 const POD_SPECS: [&str; 2] = ["{}", r#"{"hostPID": true}"#];
 
-/// A copy with a grandchild that has left its parent, session and environment, and as root its user too. That holds a lock.
+/// A copy with a grandchild that has detached from its parent, session and environment and, when run as root,
+/// its user. The grandchild holds a file lock.
 struct Runaway {
     runtime: ProcessRuntime,
     events: Events,

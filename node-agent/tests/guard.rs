@@ -1,4 +1,4 @@
-//! The guard when something around it dies: the agent, the guard itself, the lease.
+//! Tests of the guard when the agent dies, the guard itself dies, or the lease expires.
 
 #![allow(clippy::unwrap_used)]
 
@@ -26,7 +26,7 @@ fn fenced(service: &str, text: &str) -> Workload {
     workload
 }
 
-/// Not a test by itself: the part of the agent in tests that kill it.
+/// Not a real test: acts as the agent in the tests that kill it.
 #[tokio::test]
 async fn agent_part() {
     let Some(folder) = std::env::var_os(AGENT_FOLDER) else { return };
@@ -54,7 +54,7 @@ async fn agent_killed_leaves_the_autonomous_replica_and_loses_the_fenced_one_at_
         .unwrap();
     let mut lines = BufReader::new(agent.stdout.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().contains("agent is ready")));
-    // With everything in its process group, as a terminal's Ctrl-C would: the guard is not in it.
+    // Kill the whole process group, as Ctrl-C at a terminal would. The guard is not in that group.
     kill_process_group(Pid::from_child(&agent), Signal::KILL).unwrap();
     agent.wait().unwrap();
 
@@ -63,7 +63,7 @@ async fn agent_killed_leaves_the_autonomous_replica_and_loses_the_fenced_one_at_
     until("the shell and its children run", || node.processes_of(&replica("autonomous")).len() == 3).await;
 
     let (runtime, _events) = node.connect().await;
-    // The guard tells of an end only once it has proven it, a moment after the processes are gone.
+    // The guard reports a stop only after confirming it, shortly after the processes are gone.
     let listed = within(async {
         loop {
             let listed = runtime.list().await.unwrap();
@@ -104,7 +104,7 @@ async fn fenced_replica_runs_only_while_the_lease_holds_and_is_not_restarted_aft
     assert!(boot_now() >= end, "a shorter lease does not shorten a longer one");
     assert_eq!(node.processes(), vec![]);
 
-    // Under a new lease the same order runs again once it has been closed.
+    // Under a new lease, the same token can run again after a stop.
     runtime.extend_lease(boot_now() + Micros::from_secs(600)).await.unwrap();
     runtime.stop(&id, token(1)).await.unwrap();
     runtime.start(workload).await.unwrap();
@@ -246,7 +246,7 @@ async fn garbage_on_the_socket_is_refused_and_disturbs_nobody() {
         stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         stream.write_all(garbage).unwrap();
         let mut answer = Vec::new();
-        // Closed by the guard, whether or not it read everything.
+        // The guard closes the connection, possibly without reading everything.
         let _ = stream.read_to_end(&mut answer);
         assert_eq!(answer, b"");
     }
@@ -268,7 +268,7 @@ async fn guard_at_work_stays_small() {
         let line = status.lines().find(|line| line.starts_with(name)).unwrap();
         line.split_ascii_whitespace().nth(1).unwrap().parse().unwrap()
     };
-    // What is the program's own text and constants is shared with every other process of the same file.
+    // Count only anonymous memory: code and constants are shared with all processes of the same binary.
     let own = value("RssAnon:");
     println!("guard: VmRSS {} KiB, RssAnon {own} KiB", value("VmRSS:"));
     assert!(own < 3 * 1024, "{own} KiB");

@@ -129,7 +129,7 @@ async fn container_that_ignores_sigterm_is_killed_after_its_grace_and_not_before
     log_holds(&runtime, "stubborn", "heard").await;
     let killed = RuntimeEventKind::Exited { container: "main".into(), exit: Exit::Signal(9) };
     wait_for_kind(&mut events, &replica("stubborn"), &killed).await;
-    // One that obeys does not use its hour.
+    // A container that obeys SIGTERM does not use up its one-hour grace period.
     within(runtime.stop(&replica("polite"), token(1))).await.unwrap();
     assert_eq!(node.processes(), vec![]);
 }

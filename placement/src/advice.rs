@@ -1,6 +1,7 @@
-//! What forecasts add to a score: one part, visible as all others, and only while the gate of the cluster is open.
+//! The forecast part of a node's score. It is shown like every other part, and applies only while the
+//! cluster's forecast gate is open.
 //!
-//! Without advice nothing is added and nothing is computed anew: scores are, bit by bit, those of the heuristic.
+//! Without advice nothing is added or recomputed, so scores are bit-identical to those of the heuristic.
 
 use std::collections::BTreeMap;
 
@@ -11,47 +12,48 @@ use codeco_protocol::units::BootTime;
 
 use super::score::{Candidate, Part, SAFETY_SHARE, Site};
 
-/// Name of the part.
+/// Name of this part in a score.
 pub const PART: &str = "advice";
-/// Forecasts above the safety share by less than this on the mean do not count as if they were much.
+/// Lower bound on the divisor used for normalization, so that a small mean excess over the safety share is
+/// not magnified.
 const OVER_SCALE: f64 = 0.1;
 
-/// What must be reckoned with on a node: the largest P95 over the horizon, as shares of its capacity.
+/// Forecast peak load of a node: the largest P95 over the horizon, as shares of its capacity.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Peak {
-    /// Processor.
+    /// CPU.
     pub cpu: f64,
     /// Memory.
     pub memory: f64,
 }
 
-/// What is known of a node's future.
+/// The forecast for one node, if there is one.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub enum Outlook {
-    /// Nobody was asked.
+    /// Forecasts are not in use.
     #[default]
     Off,
-    /// There is no forecast for it. Never read as «no load».
+    /// There is no forecast for this node. Never interpreted as «no load».
     Unknown,
     /// A forecast.
     Peak(Peak),
 }
 
-/// Forecasts for a cluster, as its lead may use them for a while.
+/// Forecasts for a cluster, which its lead may use until they expire.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Advice {
-    /// Model, its version, and how far it is trusted, for the record of decisions.
+    /// The model's name, version and trust level, for decision records.
     pub model: String,
-    /// Whether it counts.
+    /// True if the forecasts affect scores.
     pub active: bool,
     /// Forecasts by node.
     pub peaks: BTreeMap<NodeId, Peak>,
-    /// Until when it may be used: whoever makes forecasts may have died.
+    /// Expiry time, because the forecaster may have died.
     pub until: BootTime,
 }
 
 impl Advice {
-    /// What it says of a node at `now`.
+    /// Returns the forecast for `node` at `now`.
     #[must_use]
     pub fn of(&self, now: BootTime, node: NodeId) -> Outlook {
         if !self.active || now >= self.until {
@@ -117,7 +119,7 @@ pub(super) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resourc
     }
 }
 
-/// How far the node's forecast load, with the replica on it, is above the safety share.
+/// Returns the amount by which the node's forecast load, including the replica, exceeds the safety share.
 fn over_safety(site: &Site, wanted: &Resources, worst: Peak) -> f64 {
     let share = |part: f64, all: f64| if all > 0.0 { part / all } else { 1.0 };
     let (cpu, memory) = (site.capacity.cpu.as_f64(), site.capacity.memory.as_f64());
@@ -133,7 +135,8 @@ fn over_safety(site: &Site, wanted: &Resources, worst: Peak) -> f64 {
     (after_cpu.max(after_memory) - SAFETY_SHARE).max(0.0)
 }
 
-/// A total without what advice added: bids of clusters with and without advice are compared with each other.
+/// Returns a candidate's total score without the advice part, so that bids of clusters with and without
+/// advice are comparable.
 #[must_use]
 pub fn without(candidate: &Candidate) -> f64 {
     let advised = candidate.parts.iter().filter(|part| part.name == PART).map(|part| part.contribution);

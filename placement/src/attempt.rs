@@ -1,40 +1,42 @@
-//! The lead's rule for one replica: when a further attempt, or giving the mandate back, is safe.
+//! The lead's rule for one replica: decides when it is safe to start another attempt or to hand the mandate
+//! back.
 //!
-//! Before a Commit has left, an attempt can be abandoned: nobody can ever commit it but this lead. After, no other
-//! node may be asked until the node says `Closed` or its lease has been waited out: silence is not absence.
+//! An attempt can be abandoned until its Commit is sent, because only this lead could commit it. After that,
+//! no other node may be asked until the node answers `Closed` or its lease has been waited out: a silent node
+//! may still run the copy.
 
 use codeco_protocol::ids::{Incarnation, NodeId};
 use codeco_protocol::token::Token;
 
-/// One try: a token on one incarnation of one node.
+/// One placement attempt: a token on one incarnation of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Placement {
-    /// Under which token.
+    /// The attempt's fencing token.
     pub token: Token,
-    /// On which node.
+    /// The target node.
     pub node: NodeId,
-    /// In which life of its journal.
+    /// The incarnation of that node's journal.
     pub incarnation: Incarnation,
 }
 
-/// Where a lead stands with one replica.
+/// The state of a lead's attempt to place one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub enum Stage {
     /// No attempt is open.
     #[default]
     Idle,
-    /// Asked a node to reserve. Nothing can run from this.
+    /// Reserve was sent. A reservation alone cannot start a copy.
     Reserving(Placement),
-    /// The Commit has left, the answer has not come: it may run.
+    /// Commit was sent and is not answered yet. The copy may be running.
     Committing(Placement),
-    /// The node has promised it.
+    /// The node has committed to run the copy.
     Held(Placement),
-    /// Asked the node to stop it; it may still run.
+    /// Close was sent. The copy may still be running.
     Closing(Placement),
 }
 
 impl Stage {
-    /// The attempt it is about.
+    /// Returns the open attempt, if any.
     #[must_use]
     pub fn placement(&self) -> Option<Placement> {
         match self {
@@ -43,13 +45,15 @@ impl Stage {
         }
     }
 
-    /// Whether a copy may run because of this lead: then no other node may be asked, and nothing be declined.
+    /// Returns `true` if this lead's attempt may have started a copy. If so, no other node may be asked and
+    /// the mandate may not be declined.
     #[must_use]
     pub fn may_run(&self) -> bool {
         matches!(self, Stage::Committing(_) | Stage::Held(_) | Stage::Closing(_))
     }
 
-    /// Opens an attempt. Refused (`false`) while a copy may run; an open reservation is abandoned.
+    /// Opens an attempt, abandoning any open reservation. Returns `false` and does nothing while a copy may
+    /// be running.
     pub fn reserve(&mut self, placement: Placement) -> bool {
         if self.may_run() {
             return false;
@@ -58,7 +62,7 @@ impl Stage {
         true
     }
 
-    /// The node has set resources aside for `token`. `true` if the Commit is to be sent, now or again.
+    /// Handles the node's reservation for `token`. Returns `true` if the Commit should be sent or resent.
     pub fn reserved(&mut self, token: Token) -> bool {
         match *self {
             Stage::Reserving(p) if p.token == token => {
@@ -70,7 +74,7 @@ impl Stage {
         }
     }
 
-    /// The node has promised `token`. `true` if that is news.
+    /// Handles the node's confirmation that `token` is committed. Returns `true` if the stage changed.
     pub fn committed(&mut self, token: Token) -> bool {
         match *self {
             Stage::Committing(p) if p.token == token => {
@@ -81,7 +85,7 @@ impl Stage {
         }
     }
 
-    /// Begins to stop it. `true` if an order is to be sent.
+    /// Starts closing the attempt. Returns `true` if a Close must be sent.
     pub fn close(&mut self) -> bool {
         match *self {
             Stage::Committing(p) | Stage::Held(p) | Stage::Closing(p) => {
@@ -95,7 +99,8 @@ impl Stage {
         }
     }
 
-    /// The node will never run `token`. `true` if that ends the open attempt.
+    /// Handles the node's answer that it will never run `token`. Returns `true` if this ends the open
+    /// attempt.
     pub fn closed(&mut self, token: Token) -> bool {
         let ends = self.placement().is_some_and(|p| p.token == token);
         if ends {
@@ -104,7 +109,8 @@ impl Stage {
         ends
     }
 
-    /// The node's lease has been waited out. `true` if an attempt there ends by it (for replicas that need a lease).
+    /// Handles a node whose lease has been waited out. Returns `true` if this ends an attempt on that node
+    /// (for replicas that need a lease).
     pub fn waited_out(&mut self, node: NodeId) -> bool {
         let ends = self.placement().is_some_and(|p| p.node == node);
         if ends {
@@ -113,8 +119,8 @@ impl Stage {
         ends
     }
 
-    /// A node says that it holds `placement`, which this lead did not know of. `true` if it is taken over; otherwise
-    /// another copy may run already and one of the two must go.
+    /// Adopts a `placement` that a node reports and this lead did not know of. Returns `false` if another
+    /// copy may already be running; one of the two must then be stopped.
     pub fn adopt(&mut self, placement: Placement) -> bool {
         match self {
             Stage::Idle | Stage::Reserving(_) => {

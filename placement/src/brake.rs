@@ -1,48 +1,50 @@
-//! Brakes: whoever suddenly misses most of what it decides about is more likely wrong about it than right.
+//! The brake, which suspends failover when most members go missing at once, and a rate limiter for
+//! destructive steps.
 //!
-//! A lead that misses most nodes of its cluster at once, and a home that misses most clusters, may be the one that was
-//! cut off, or paused; if it is not, moving everything at once to the few that are left overloads them, and the return of
-//! the others costs as many stops again. So it moves nothing of those it misses until enough are back, or until an
-//! operator says that they are gone. What can be heard is decided about as always.
+//! A lead that loses most of its nodes at once, or a home that loses most of its clusters, may itself have
+//! been cut off or paused. Even if it was not, moving everything to the few remaining members would overload
+//! them, and as many copies would have to stop again when the others return. So no replica is moved off a
+//! missing member until enough members are back or an operator declares them gone. Reachable members are
+//! handled as usual.
 //!
-//! Few members are exempt: of two, one that is missing says nothing about which of both was cut off, and a small cluster is
-//! to fail over.
+//! Small groups are exempt: with two members there is no way to know which one was cut off, and a small
+//! cluster must still fail over.
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Fewer than this are exempt.
+/// Minimum number of members for the brake to apply.
 pub const BRAKE_FROM: usize = 3;
-/// Who has been missed for this long without a brake is no longer counted: what is lost one after the other over a longer
-/// time is not lost at once.
+/// A member that has been missing this long while the brake was off is no longer counted, so that losses
+/// spread over a long time do not engage the brake.
 pub const BRAKE_WINDOW: Micros = Micros::from_secs(600);
 
-/// How many are missing.
+/// The number of missing members, out of all counted members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Missing {
-    /// Silent for too long to be fine.
+    /// Members that have been silent for too long.
     pub silent: usize,
-    /// All that are counted.
+    /// All counted members.
     pub of: usize,
 }
 
 impl Missing {
-    /// Whether it is more than half of enough.
+    /// Returns `true` if more than half are missing and the group is large enough for the brake to apply.
     #[must_use]
     pub fn is_most(self) -> bool {
         self.of >= BRAKE_FROM && self.silent.saturating_mul(2) > self.of
     }
 }
 
-/// What has just changed.
+/// A state change of the brake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrakeChange {
-    /// Nothing of those that are missing is moved from now on.
+    /// From now on, no replica is moved off a missing member.
     Engaged,
-    /// Enough have been there for long enough.
+    /// Enough members have been back for long enough.
     Released,
 }
 
-/// See the module.
+/// Suspends failover while most members are missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Brake {
     engaged: Option<Engaged>,
@@ -52,14 +54,16 @@ pub struct Brake {
 struct Engaged {
     since: BootTime,
     missing: Missing,
-    /// Since when no longer most are missing.
+    /// The time since which at most half of the members have been missing.
     eased: Option<BootTime>,
 }
 
 impl Brake {
-    /// Looks at how many are missing. It engages only when something is to be done about one of them (`due`), and ends when
-    /// for the time `settle` at most half were missing, because those who return after a cut do not return in one moment;
-    /// and at once when nobody is missing any more.
+    /// Updates the brake with the current count of missing members.
+    ///
+    /// The brake engages only when a failover is `due` for one of them. It is released at once when no member
+    /// is missing. Otherwise it is released after at most half have been missing for `settle`, because
+    /// members do not all return at the same moment after a partition.
     pub fn look(
         &mut self,
         now: BootTime,
@@ -87,45 +91,45 @@ impl Brake {
         Some(BrakeChange::Released)
     }
 
-    /// Ends it, on an operator's word. `false` if it was not engaged.
+    /// Releases the brake at an operator's request. Returns `false` if it was not engaged.
     pub fn release(&mut self) -> bool {
         self.engaged.take().is_some()
     }
 
-    /// Whether it is engaged.
+    /// Returns `true` if the brake is engaged.
     #[must_use]
     pub fn is_engaged(&self) -> bool {
         self.engaged.is_some()
     }
 
-    /// Since when it is engaged, and how many are missing.
+    /// Returns the time the brake engaged and the current count of missing members, if it is engaged.
     #[must_use]
     pub fn engaged(&self) -> Option<(BootTime, Missing)> {
         self.engaged.map(|engaged| (engaged.since, engaged.missing))
     }
 }
 
-/// Steps that may be taken at once, however long there were none before.
+/// Maximum burst of steps, however long the limiter was idle.
 pub const PACE_BURST: u64 = 32;
-/// Time for one more.
+/// Time to earn one more step.
 pub const PACE_PERIOD: Micros = Micros::from_millis(125);
 
 /// Bounds the rate of destructive steps: [`PACE_BURST`] at once, then one every [`PACE_PERIOD`] (the generic cell rate
 /// algorithm, ITU-T I.371).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Pace {
-    /// When all that was spent will have been earned again.
+    /// The time at which the full burst is available again.
     even: BootTime,
 }
 
 impl Pace {
-    /// Takes one step, if one may be taken now.
+    /// Consumes one step. Returns `false` if none is available now.
     pub fn step(&mut self, now: BootTime) -> bool {
         self.take(now, PACE_BURST, PACE_PERIOD)
     }
 
-    /// Takes one step, if there are at most `per_second` with it in any second; half of them may come at once. At least
-    /// two a second are allowed.
+    /// Consumes one step under a limit of `per_second` steps in any second, half of which may come in a
+    /// burst. At least two per second are allowed. Returns `false` if no step is available now.
     pub fn step_within(&mut self, now: BootTime, per_second: u64) -> bool {
         let burst = (per_second / 2).max(1);
         self.take(now, burst, Micros(Micros::from_secs(1).0.div_ceil(per_second.max(2) - burst)))

@@ -9,20 +9,20 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use crate::home::{Claim, ClusterFacts, Others};
 
-/// How a member reaches others.
+/// A member's knowledge of its connections to other members.
 pub trait Reach {
-    /// Whether it can send control messages to them now.
+    /// Returns `true` if control messages can be sent to `other` now.
     fn has_session(&self, other: &Identity) -> bool;
-    /// What is believed of one.
+    /// Returns the assumed liveness of a member.
     fn liveness(&self, other: MemberId) -> Option<Liveness>;
-    /// The round trip to one, where there is a connection.
+    /// Returns the round-trip time to a member, if it is connected.
     fn round_trip(&self, other: MemberId) -> Option<Micros>;
-    /// Where one says that it is in the network.
+    /// Returns the network coordinate that a member has published.
     fn point(&self, other: MemberId) -> Option<Coordinate>;
 }
 
-/// Clusters by name, each in the words of its lead of the highest term. Only a member of a cluster speaks for it, and
-/// only under a term of its own.
+/// Returns the clusters sorted by name, each as described by its lead with the highest term. A description is
+/// valid only from a member of that cluster, and only under that member's own term.
 #[must_use]
 pub fn clusters_of(views: &Views, own: &View, reach: &impl Reach, now: BootTime) -> Vec<ClusterFacts> {
     let mut clusters: BTreeMap<ClusterName, ClusterFacts> = BTreeMap::new();
@@ -57,7 +57,7 @@ pub fn clusters_of(views: &Views, own: &View, reach: &impl Reach, now: BootTime)
     clusters.into_values().collect()
 }
 
-/// Of the members that `own` is connected to, those that could keep copies.
+/// Returns the members connected to `own` that could store backups.
 #[must_use]
 pub fn keepers_of<'a>(
     own: &Identity,
@@ -72,7 +72,7 @@ pub fn keepers_of<'a>(
     found.into_iter().map(|(_, id)| id).collect()
 }
 
-/// The same, of what is known to `own`.
+/// Like `others`, but computed from the given views of `own`.
 #[must_use]
 pub fn others_of(own: &Identity, views: &Views, forgotten: BTreeSet<MemberId>, reach: &impl Reach) -> Others {
     let mut others = Others { forgotten, ..Others::default() };

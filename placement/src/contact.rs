@@ -1,18 +1,20 @@
-//! How long a cluster that does not hear a home keeps its right to a replica that may run once only.
+//! Contact between a cluster and a home: limits how long a cluster may run a `fence` replica without an
+//! answer from its home.
 //!
-//! The cluster counts from the time it last asked and was answered, the home from the time it last answered. So whatever
-//! the network does, the cluster's count ends first, as with the leases of nodes ([`super::lease`]). The home waits longer
-//! by what the cluster may need to stop the replica: the lease its nodes may still have when a lead dies in between, and
-//! the time the replica itself takes to end.
+//! The cluster counts from when it sent its last answered request; the home counts from when it last
+//! answered. So the cluster's timer always expires first, regardless of network delays, as with node leases
+//! ([`super::lease`]). The home also waits for the time the cluster may need to stop the replica: the lease
+//! its nodes may still hold if a lead dies in between, plus the replica's own shutdown time.
 
 use std::collections::VecDeque;
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Questions remembered while unanswered.
+/// Maximum number of unanswered requests that are remembered.
 const OUTSTANDING_MAX: usize = 16;
 
-/// What a lead knows of one home. A new lead knows nothing: it has not been answered.
+/// A lead's contact state for one home. A new lead starts without contact, because it has not been answered
+/// yet.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClusterContact {
     outstanding: VecDeque<(u64, BootTime)>,
@@ -21,7 +23,8 @@ pub struct ClusterContact {
 }
 
 impl ClusterContact {
-    /// Notes that a question leaves now, if one is due; the next one is, after `pause`.
+    /// Records a request sent now and schedules the next one after `pause`. Returns `false` if no request is
+    /// due.
     pub fn ask(&mut self, now: BootTime, nonce: u64, pause: Micros) -> bool {
         if self.next > now {
             return false;
@@ -34,7 +37,7 @@ impl ClusterContact {
         true
     }
 
-    /// Takes an answer. `false` if it answers nothing that was asked.
+    /// Handles an answer. Returns `false` if it matches no outstanding request.
     pub fn answered(&mut self, nonce: u64) -> bool {
         let Some(at) = self.outstanding.iter().position(|(n, _)| *n == nonce) else { return false };
         let (_, asked) = self.outstanding[at];
@@ -43,22 +46,24 @@ impl ClusterContact {
         true
     }
 
-    /// The home has said something else. If it was asked `patience` ago or earlier and has not answered, question or answer
-    /// was lost on a way that is open again: it is asked anew without waiting for the next turn.
+    /// Handles any other message from the home. If the last request has been unanswered for at least
+    /// `patience`, it or its answer was lost on a path that now works again, so the next request is due at
+    /// once.
     pub fn spoke(&mut self, now: BootTime, patience: Micros) {
         if self.outstanding.back().is_some_and(|(_, asked)| now.since(*asked) >= patience) {
             self.next = self.next.min(now);
         }
     }
 
-    /// When a right that lasts `limit` without the home ends; `None` if the home has never been heard.
+    /// Returns the end of a permission that lasts `limit` without contact, or `None` if the home has never
+    /// answered.
     #[must_use]
     pub fn until(&self, limit: Micros) -> Option<BootTime> {
         self.asked.map(|asked| asked + limit)
     }
 }
 
-/// Bounds that the home adds to what a cluster was allowed.
+/// Safety margins that the home adds to a cluster's time limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Patience {
     /// Bound on the difference in rate of two clocks, in parts per million.
@@ -67,33 +72,36 @@ pub struct Patience {
     pub margin: Micros,
 }
 
-/// What a home knows of one cluster.
+/// A home's contact state for one cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct HomeContact {
-    /// When it was last answered or heard: to count from the later of both is never too short.
+    /// The time of the last message to or from the cluster. Counting from the later of the two is always
+    /// safe.
     last_sign: BootTime,
     allowance: Micros,
 }
 
 impl HomeContact {
-    /// A home that begins must assume that it has just answered a lead that needs `allowance`.
+    /// Creates the state for a home that has just started. It must assume that it has just answered a lead
+    /// that needs `allowance`.
     #[must_use]
     pub fn assumed(now: BootTime, allowance: Micros) -> Self {
         Self { last_sign: now, allowance }
     }
 
-    /// An answer leaves now, to a lead that may need `allowance` beyond its count before nothing runs.
+    /// Records an answer sent now, to a lead that may need `allowance` after its timer expires to stop its
+    /// copies.
     pub fn answered(&mut self, now: BootTime, allowance: Micros) {
         self.heard(now);
         self.allowance = self.allowance.max(allowance);
     }
 
-    /// The cluster has said something else than a question.
+    /// Records any message from the cluster other than a contact request.
     pub fn heard(&mut self, now: BootTime) {
         self.last_sign = self.last_sign.max(now);
     }
 
-    /// From when on a copy that takes `grace` to end surely does not run there any more.
+    /// Returns the time from which a copy that needs `grace` to stop has certainly stopped in that cluster.
     #[must_use]
     pub fn ended_at(&self, limit: Micros, grace: Micros, patience: Patience) -> BootTime {
         let drift = limit.0.saturating_mul(patience.drift_ppm).div_ceil(1_000_000);
@@ -101,7 +109,8 @@ impl HomeContact {
         self.last_sign + Micros(wait.into_iter().fold(limit.0, u64::saturating_add))
     }
 
-    /// From when on a cluster has been silent for `limit`; nothing is said about what runs there.
+    /// Returns the time at which the cluster will have been silent for `limit`. Its copies may still be
+    /// running then.
     #[must_use]
     pub fn silent_at(&self, limit: Micros) -> BootTime {
         self.last_sign + limit

@@ -1,5 +1,5 @@
-//! A core as its shell sees it: inputs go in, records, messages and orders come out. Ledger, elector (and in it the lead)
-//! and home are the three.
+//! The interface between a core and its shell: inputs go in; journal records, messages and other effects come
+//! out. The three cores are the ledger, the elector (which contains the lead) and the home.
 
 use std::fmt::Debug;
 
@@ -13,14 +13,14 @@ use super::home::{Home, HomeInput, HomeOutput, HomeRecord};
 use super::lead::LeadRecord;
 use super::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
 
-/// One output of a core, sorted by what the shell does with it.
+/// One output of a core, classified by how the shell handles it.
 #[derive(Debug)]
 pub enum Sorted<R, O> {
-    /// To be on disk before anything leaves.
+    /// A record that must be on disk before any later output is carried out.
     Journal(R),
-    /// To another member.
+    /// A message to another member.
     Send(MemberId, ControlMessage),
-    /// Anything else, for the effects of the shell.
+    /// Any other effect, for the shell to carry out.
     Other(O),
 }
 
@@ -37,21 +37,21 @@ pub trait Core: Sized + Send + 'static {
 
     /// Feeds one input.
     fn handle(&mut self, now: BootTime, input: Self::Input, out: &mut Vec<Self::Output>);
-    /// Feeds inputs that have come together.
+    /// Feeds a batch of inputs.
     fn handle_all(&mut self, now: BootTime, inputs: Vec<Self::Input>, out: &mut Vec<Self::Output>) {
         for input in inputs {
             self.handle(now, input, out);
         }
     }
-    /// A control message as an input; `None` if it is not for this core.
+    /// Converts a control message to an input. Returns `None` if it is not for this core.
     fn message(from: &Identity, message: ControlMessage) -> Option<Self::Input>;
-    /// Time has passed.
+    /// Returns the input for a timer tick.
     fn tick() -> Self::Input;
     /// Time of the next tick.
     fn next_tick(&self, now: BootTime) -> BootTime;
-    /// The records that stand for the present state.
+    /// Returns the current state as a compacted journal.
     fn snapshot(&self) -> Vec<Self::Record>;
-    /// Sorts an output.
+    /// Classifies an output.
     fn sort(output: Self::Output) -> Sorted<Self::Record, Self::Output>;
 }
 

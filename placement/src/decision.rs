@@ -1,4 +1,5 @@
-//! Evidence: what was decided about a replica, among whom, and why. Data, so that it can be explained and replayed.
+//! Decision records: the choice made for a replica, the candidates and the reasons. They are plain data, so a
+//! decision can be explained and replayed.
 
 use codeco_protocol::demands::{Apart, Level as Declared, PlaceRules, Priority};
 use codeco_protocol::ids::{AppName, Namespace, ReplicaId};
@@ -8,7 +9,7 @@ use codeco_protocol::token::Token;
 
 use super::score::{APART_WEIGHT, Ranking};
 
-/// Who decided.
+/// The level at which a decision was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Level {
     /// A home chose a cluster.
@@ -20,9 +21,9 @@ pub enum Level {
 /// One decision.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision {
-    /// Who.
+    /// The level at which it was made.
     pub level: Level,
-    /// About which replica.
+    /// The replica being placed.
     pub replica: ReplicaId,
     /// Namespace of the application.
     pub namespace: Namespace,
@@ -30,23 +31,24 @@ pub struct Decision {
     pub app: AppName,
     /// Weights used.
     pub profile: Profile,
-    /// What it asks for.
+    /// The replica's resource requests.
     pub resources: Resources,
     /// Candidates.
     pub ranking: Ranking,
     /// The winner, if there was one.
     pub chosen: Option<String>,
-    /// Why it was decided now: `placed`, `node lost`, `specification changed`, …
+    /// The trigger of the decision: `placed`, `node lost`, `specification changed`, …
     pub cause: String,
-    /// The token it led to.
+    /// The token of the resulting attempt.
     pub token: Option<Token>,
-    /// The model that gave advice, or is being judged, with its version and how far it is trusted.
+    /// The forecast model that gave advice or is being evaluated, with its version and trust level.
     pub model: Option<String>,
-    /// What the application's intents did to it.
+    /// The effects of the application's intents on the decision.
     pub intents: Vec<String>,
 }
 
-/// What the intents of an application did to a decision, one sentence for each that says something.
+/// Describes the effects of an application's intents on a decision: one sentence for each intent that has an
+/// effect.
 #[must_use]
 pub fn intents_told(context: &AppContext, rules: &PlaceRules) -> Vec<String> {
     let demands = &context.demands;

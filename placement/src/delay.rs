@@ -1,28 +1,30 @@
-//! The delay from one place to another: measured, else estimated by where both are, else unknown.
+//! Network delay between two places: measured if possible, otherwise estimated from their coordinates,
+//! otherwise unknown.
 
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::units::Micros;
 
-/// A delay one way: half a round trip.
+/// A one-way delay: half a round trip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delay {
-    /// How long.
+    /// The duration.
     pub one_way: Micros,
-    /// Whether nobody has measured it.
+    /// True if the delay is an estimate and not a measurement.
     pub estimated: bool,
 }
 
 impl Delay {
-    /// Of a replica to one beside it.
+    /// The delay between two replicas on the same node.
     pub const NONE: Self = Self { one_way: Micros(0), estimated: false };
 
     fn of(round_trip: Micros, estimated: bool) -> Self {
         Self { one_way: Micros(round_trip.0 / 2), estimated }
     }
 
-    /// Between two nodes, by what each says of itself: a measurement of either counts before an estimate.
+    /// Returns the delay between two nodes, from their facts. A measurement by either node is preferred to an
+    /// estimate.
     #[must_use]
     pub fn between_nodes(
         (here, facts): (MemberId, Option<&NodeFacts>),
@@ -40,14 +42,15 @@ impl Delay {
             .or_else(|| Self::estimated(facts.and_then(|f| f.coordinate), others.and_then(|f| f.coordinate)))
     }
 
-    /// By where both ends are.
+    /// Estimates the delay from the network coordinates of both ends.
     #[must_use]
     pub fn estimated(here: Option<Coordinate>, there: Option<Coordinate>) -> Option<Self> {
         let estimate = here?.estimate(&there?)?;
         Some(Self::of(estimate.round_trip, true))
     }
 
-    /// By the way through a third that has measured both: packets may find a shorter one.
+    /// Estimates the delay via a third member that has measured its round trip to both ends. The real path
+    /// may be shorter.
     #[must_use]
     pub fn through(here: Option<Micros>, there: Option<Micros>) -> Option<Self> {
         Some(Self { one_way: Micros(here?.0.midpoint(there?.0)), estimated: true })

@@ -1,4 +1,4 @@
-//! Why no node can take a replica, and what would make it fit: the filters' own findings, counted.
+//! Explains why no node can take a replica and what would make it fit, by summarizing the filter reasons.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use codeco_protocol::messages::{Obstacle, Shortage, watts};
 use codeco_protocol::resources::{PODS, Resources};
 use codeco_protocol::units::{Bytes, MilliCpu};
 
-/// Most nodes named in one sentence.
+/// Maximum number of nodes named in one sentence.
 const NAMED_MAX: usize = 3;
 
-/// What stands against `wanted` on a node with `free`: every resource that is short; nothing if it fits.
+/// Returns every resource of which `wanted` needs more than is `free`; empty if it fits.
 #[must_use]
 pub fn shortages(wanted: &Resources, free: &Resources) -> Vec<Shortage> {
     let mut list = Vec::new();
@@ -26,7 +26,7 @@ pub fn shortages(wanted: &Resources, free: &Resources) -> Vec<Shortage> {
     list
 }
 
-/// An amount of a resource, in its unit.
+/// Formats an amount of a resource in its unit.
 #[must_use]
 pub fn amount(resource: &str, value: u64) -> String {
     match resource {
@@ -36,9 +36,9 @@ pub fn amount(resource: &str, value: u64) -> String {
     }
 }
 
-/// One sentence over all nodes of all clusters that were asked: which constraint removes how many of them, and what
-/// would make the replica fit. `found` are the nodes (`cluster/node`, or a cluster whose nodes are not known) with what
-/// stands against each.
+/// Summarizes in one sentence how many nodes each constraint rules out, and what would make the replica fit.
+/// `found` lists the nodes of all clusters that were asked (`cluster/node`, or just the cluster if its nodes
+/// are unknown), each with its filter reason.
 #[must_use]
 pub fn sentence(wanted: &Resources, found: &[(String, Obstacle)]) -> String {
     if found.is_empty() {
@@ -63,7 +63,8 @@ pub fn sentence(wanted: &Resources, found: &[(String, Obstacle)]) -> String {
     format!("{nodes} {noun}: {}{would}", parts.join(", "))
 }
 
-/// What stands in the way, without figures: the same as long as nothing but these has changed.
+/// Returns the kinds of filter reasons without their figures, so the result stays the same while only the
+/// figures change.
 #[must_use]
 pub fn kinds(found: &[(String, Obstacle)]) -> String {
     let mut kinds: Vec<String> = found.iter().map(|(_, obstacle)| kind(obstacle)).collect();
@@ -72,7 +73,7 @@ pub fn kinds(found: &[(String, Obstacle)]) -> String {
     kinds.join("; ")
 }
 
-/// Obstacles of one kind are counted together.
+/// Returns the key by which filter reasons are grouped for counting.
 fn kind(obstacle: &Obstacle) -> String {
     match obstacle {
         Obstacle::Silent(_) => "silent".into(),
@@ -143,10 +144,11 @@ fn names(list: &[&(String, Obstacle)]) -> String {
     named.join(", ")
 }
 
-/// What a user or an operator could change, each of which would be enough as far as the filters can tell.
+/// Returns changes that a user or operator could make. Each one would be enough, judging by the filter
+/// reasons.
 fn remedies(wanted: &Resources, found: &[(String, Obstacle)]) -> Vec<String> {
     let mut remedies = Vec::new();
-    // The node that lacks the smallest share of what is wanted.
+    // Find the node that lacks the smallest share of the requested resources.
     let lacking = |list: &[Shortage]| {
         let share =
             |s: &Shortage| (s.wanted - s.free.min(s.wanted)).saturating_mul(1_000_000) / s.wanted.max(1);
@@ -178,7 +180,7 @@ fn remedies(wanted: &Resources, found: &[(String, Obstacle)]) -> Vec<String> {
     remedies
 }
 
-/// The same for what an application demands beside room and labels: one for each demand.
+/// Returns one remedy for each constraint other than resources and labels.
 fn remedies_of_demands(found: &[(String, Obstacle)]) -> Vec<String> {
     let mut remedies = Vec::new();
     let mut seen = std::collections::BTreeSet::new();

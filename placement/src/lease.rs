@@ -1,20 +1,21 @@
-//! Leases of nodes: the node counts from the time it asked, the lead from the time it answered.
+//! Node leases: the node counts from when it asked, the lead from when it answered.
 //!
-//! So whatever the network does in between, the node's count ends first. Waiting out a silent node therefore takes
-//! `L·(1+drift)+margin` from the last answer the lead gave it (Gray and Cheriton, «Leases», SOSP 1989, with the
+//! So the lease always ends first on the node, regardless of network delays. Waiting out a silent node takes
+//! `L·(1+drift)+margin` from the lead's last answer to it (Gray and Cheriton, «Leases», SOSP 1989, with the
 //! clock-rate bound made explicit).
 
 use std::collections::VecDeque;
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Requests remembered while unanswered.
+/// Maximum number of unanswered requests that are remembered.
 const OUTSTANDING_MAX: usize = 16;
 
-/// A member's rules for leases. Members may differ: a node takes the shorter of its own and its lead's.
+/// A member's lease settings. They may differ between members: a node uses the shorter of its own duration
+/// and its lead's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LeaseConfig {
-    /// How long a lease lasts (L).
+    /// The lease duration (L).
     pub duration: Micros,
     /// Bound on the difference in rate of two clocks, in parts per million.
     pub drift_ppm: u64,
@@ -23,7 +24,7 @@ pub struct LeaseConfig {
 }
 
 impl LeaseConfig {
-    /// The same, stretched to another member's `duration` if that is longer.
+    /// Returns these settings scaled up to another member's `duration`, if that is longer.
     #[must_use]
     pub fn at_least(self, duration: Micros) -> Self {
         if duration <= self.duration {
@@ -33,7 +34,8 @@ impl LeaseConfig {
         Self { duration, margin, ..self }
     }
 
-    /// How long after its last answer a lead knows that the node's lease has ended: `L·(1+drift)+margin`.
+    /// Returns the time after the lead's last answer by which the node's lease has certainly ended:
+    /// `L·(1+drift)+margin`.
     #[must_use]
     pub fn wait_out(&self) -> Micros {
         let drift = self.duration.0.saturating_mul(self.drift_ppm).div_ceil(1_000_000);
@@ -64,7 +66,7 @@ impl NodeLease {
         Self { outstanding: VecDeque::new(), next_nonce: first_nonce, until: BootTime(0) }
     }
 
-    /// Notes that a request leaves now; returns its nonce.
+    /// Records a request sent now. Returns its nonce.
     pub fn ask(&mut self, now: BootTime) -> u64 {
         let nonce = self.next_nonce;
         self.next_nonce = self.next_nonce.wrapping_add(1);
@@ -75,7 +77,7 @@ impl NodeLease {
         nonce
     }
 
-    /// Takes a grant. Returns `false` if it answers no request of this life, or an answered one.
+    /// Handles a grant. Returns `false` if it matches no outstanding request of this life.
     pub fn granted(&mut self, nonce: u64, duration: Micros) -> bool {
         let Some(at) = self.outstanding.iter().position(|(n, _)| *n == nonce) else { return false };
         let (_, asked) = self.outstanding[at];
@@ -84,19 +86,19 @@ impl NodeLease {
         true
     }
 
-    /// A newer term is obeyed: answers to requests made before must not count, because their giver, or what it knew of
-    /// this node, may be outdated.
+    /// Discards the outstanding requests when the node moves to a newer term. Answers to them must not count,
+    /// because their sender or its knowledge of this node may be outdated.
     pub fn forget_requests(&mut self) {
         self.outstanding.clear();
     }
 
-    /// When the lease ends.
+    /// The end of the lease.
     #[must_use]
     pub fn until(&self) -> BootTime {
         self.until
     }
 
-    /// Whether it still holds.
+    /// Returns `true` if the lease is still valid.
     #[must_use]
     pub fn holds(&self, now: BootTime) -> bool {
         now < self.until
@@ -110,30 +112,30 @@ pub struct LeadLease {
 }
 
 impl LeadLease {
-    /// A lead that takes office must assume that its predecessor answered just now.
+    /// Creates the state for a new lead, which must assume that its predecessor has just granted a lease.
     #[must_use]
     pub fn assumed(now: BootTime) -> Self {
         Self { last_answer: now }
     }
 
-    /// Notes that a grant leaves now.
+    /// Records a grant sent now.
     pub fn answered(&mut self, now: BootTime) {
         self.last_answer = self.last_answer.max(now);
     }
 
-    /// When a grant last left.
+    /// The time of the last grant.
     #[must_use]
     pub fn last_answer(&self) -> BootTime {
         self.last_answer
     }
 
-    /// From when on the node's lease has surely ended.
+    /// Returns the time from which the node's lease has certainly ended.
     #[must_use]
     pub fn waited_out_at(&self, config: &LeaseConfig) -> BootTime {
         self.last_answer + config.wait_out()
     }
 
-    /// Whether the node's lease has surely ended.
+    /// Returns `true` if the node's lease has certainly ended.
     #[must_use]
     pub fn is_waited_out(&self, now: BootTime, config: &LeaseConfig) -> bool {
         now >= self.waited_out_at(config)

@@ -1,11 +1,11 @@
-//! Scheduling and Workload Migration: who runs what, decided by message passing.
+//! Scheduling and Workload Migration: decides by message passing which node runs each replica.
 //!
-//! Pure cores, one concept per file. The rules that keep a replica single are small enough to be searched
-//! exhaustively: [`slot`] (a node and one replica), [`attempt`] and [`takeover`] (a lead), [`mandate`] (a home),
-//! [`lease`] (how time is counted). [`ledger`], [`lead`] and [`home`] are the three parties built on them. None of them
-//! knows a socket, a disk or a clock.
+//! Pure cores, one concept per file. The rules that prevent duplicate copies of a replica are small enough to
+//! be model-checked exhaustively: [`slot`] (a node and one replica), [`attempt`] and [`takeover`] (a lead),
+//! [`mandate`] (a home) and [`lease`] (timing). [`ledger`], [`lead`] and [`home`] are the three parties built
+//! on them. None of them uses a socket, a disk or a clock.
 //!
-//! [`cores`] is what their shell sees of them; it is an actor of `codeco-actors`.
+//! [`cores`] is their interface to the shell, which is an actor in `codeco-actors`.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,18 +1,18 @@
-//! The home's rule for one mandate: when the replica may be given to another cluster.
+//! The home's rule for one mandate: decides when the replica may be given to another cluster.
 
 use codeco_protocol::token::Term;
 
-/// Where a home stands with one mandate. A mandate is exclusive from the first offer to its return.
+/// The home's state for one mandate. A mandate is exclusive from its first offer until it is handed back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MandateRule {
-    /// The highest term it was offered to; older leads no longer speak for it.
+    /// The highest term it was offered to. Leads of older terms can no longer hand it back.
     pub offered_to: Option<Term>,
-    /// Whether it has come back: the cluster does not run the replica and never will under this mandate.
+    /// True once it was handed back: the cluster does not run the replica and never will under this mandate.
     pub returned: bool,
 }
 
 impl MandateRule {
-    /// An offer to the lead of `term` leaves. Refused (`false`) once the mandate has come back.
+    /// Records an offer to the lead of `term`. Returns `false` if the mandate was already handed back.
     pub fn offer(&mut self, term: Term) -> bool {
         if self.returned {
             return false;
@@ -21,7 +21,8 @@ impl MandateRule {
         true
     }
 
-    /// The lead of `term` declined or returned it. `true` if that is final: no lead of a later term was asked.
+    /// Handles a decline or return by the lead of `term`. Returns `true` if that is final, because no later
+    /// term received an offer.
     pub fn handed_back(&mut self, term: Term) -> bool {
         if self.offered_to.is_some_and(|highest| term >= highest) {
             self.returned = true;
@@ -29,7 +30,7 @@ impl MandateRule {
         self.returned
     }
 
-    /// Whether another cluster may be given the replica.
+    /// Returns `true` if the replica may be given to another cluster.
     #[must_use]
     pub fn may_go_elsewhere(&self) -> bool {
         self.returned || self.offered_to.is_none()

@@ -1,30 +1,31 @@
-//! Rules that a schedule can leave out, to show that each is needed. Only builds with debug assertions can: in a release
-//! build every rule holds, at no cost.
+//! Safety rules that a simulation can disable, to show that each one is needed. This works only in builds
+//! with debug assertions; in a release build every rule is always on, at no cost.
 
-/// A rule against two copies that lies outside the files which the models search.
+/// A rule that prevents duplicate copies and lies outside the model-checked files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rule {
-    /// `ledger/doubts.rs`: copies that have vanished may run on the original of a copied disk.
+    /// `ledger/clones.rs`: copies that have vanished may still run on the original of a cloned disk.
     EarlierLifeIsWaitedOut,
-    /// `lead/twins.rs`: a node that does not know a copy may be an older clone of the one that runs it.
+    /// `lead/clones.rs`: a node that does not know a copy may be an older clone of the one that runs it.
     UnseenEndIsWaitedOut,
-    /// `lead/cold.rs`: a site that was off asks the home first.
+    /// `lead/cold_start.rs`: a site that was off asks the home first.
     ColdStartAsks,
-    /// `lead/in_force.rs`: a lead waits for the longest lease that may be out.
+    /// `lead/lease_rules.rs`: a lead waits out the longest lease that a node may still hold.
     LongestLeaseCounts,
-    /// `election/elector/mod.rs`: a vote binds for as long as its lead counts on it.
+    /// `election/elector/mod.rs`: a vote binds for as long as its lead relies on it.
     LongestVoteCounts,
-    /// `lead/in_force.rs`: a copy that was started without a lease is not waited out.
+    /// `lead/lease_rules.rs`: a copy that was started without a lease cannot be waited out; its end must be
+    /// proven.
     PolicyOfTheCopyCounts,
-    /// `lead/names.rs`: a cluster has one replica of a name.
+    /// `lead/names.rs`: a cluster runs only one replica of a given name.
     NameHasOneCopy,
-    /// `home/names.rs`: of two applications of one name the later one goes.
+    /// `home/names.rs`: of two applications with the same name, the later one is deleted.
     LaterHomeGivesWay,
     /// `home/inquiry.rs`: a home that starts asks its keepers first.
     HomeAsksKeepers,
     /// `home/strays.rs`: a home learns from leads of mandates that its journal lacks.
     HomeHearsLeads,
-    /// `home/roll_call.rs`: a home that starts hears every cluster before it gives a mandate.
+    /// `home/roll_call.rs`: a home that starts waits for every cluster's answer before it gives a mandate.
     HomeCallsTheRoll,
 }
 
@@ -42,7 +43,7 @@ impl Rule {
         true
     }
 
-    /// Plays something on this thread without the rule.
+    /// Runs a closure with this rule disabled on the current thread.
     #[cfg(debug_assertions)]
     pub fn left_out<T>(self, play: impl FnOnce() -> T) -> T {
         LEFT_OUT.set(Some(self));

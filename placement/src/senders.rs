@@ -3,9 +3,11 @@
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::messages::{Addressee, ControlMessage};
 
-/// Whether `from` may send a message to the member `own`, whose lead is `lead`. Role and cluster come from the
-/// certificate: orders only from the lead, reports only from nodes of this cluster, answers to a home only from nodes. Any
-/// member may be a home: a lead obeys each about the mandates of its own epochs, and no others.
+/// Returns `true` if `from` may send `message` to the member `own`, whose lead is `lead`.
+///
+/// Role and cluster come from the certificate. Orders must come from the lead, reports from nodes of this
+/// cluster, and answers to a home from nodes. Any member may be a home, but a lead obeys a home only about
+/// mandates of that home's own epochs.
 #[must_use]
 pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message: &ControlMessage) -> bool {
     let same_cluster = from.cluster().is_some() && from.cluster() == own.cluster();

@@ -1,45 +1,45 @@
 //! One replica on one node: the rule that decides whether an order is obeyed.
 //!
-//! This is the whole of a node's authority, kept free of resources, leases and runtimes so that the model checker
-//! can search it exhaustively (`simulations/tests/`). [`super::ledger`] adds the rest around it.
+//! This is all of a node's authority. It is kept free of resources, leases and runtimes so that the model
+//! checker can search it exhaustively (`simulations/tests/`). [`super::ledger`] adds the rest.
 //!
-//! Three answers, and the difference between the last two is what keeps a replica single:
-//! *done*; `Closed` («I do not run it and never will», remembered); `Stale` («your term is old, step down»,
-//! which proves nothing about the replica).
+//! An order has three possible answers: *done*; `Closed` («I do not run it and never will», persisted); and
+//! `Stale` («your term is old, step down», which proves nothing about the replica). Keeping the last two
+//! apart prevents duplicate copies.
 
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::token::{Term, Token};
 
-/// What a node remembers of one replica.
+/// A node's state for one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Slot {
-    /// The token it holds, and how far that has come.
+    /// The held token and its phase.
     pub held: Option<(Token, HeldPhase)>,
-    /// The highest token closed: it and every lower one that is not held will never run.
+    /// The highest closed token. Neither it nor any lower token will ever run, except the held one.
     pub closed: Option<Token>,
 }
 
-/// How a node answers an order about one replica.
+/// The outcome of an order about one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Verdict {
     /// Obeyed now: the slot has changed and the change must be on disk before the answer leaves.
     Done,
-    /// Obeyed before: the answer is repeated.
+    /// Already obeyed earlier: the answer is repeated.
     Again,
-    /// Not obeyed, ever. `true` if the slot changed, so that it must be on disk first.
+    /// Refused permanently. `true` if the slot changed and must be on disk before the answer is sent.
     Closed(bool),
-    /// The order's term is older than this one.
+    /// The order's term is older than the node's term, given here.
     Stale(Term),
 }
 
 impl Slot {
-    /// Whether `token` was closed and is not held.
+    /// Returns `true` if `token` was closed and is not held.
     #[must_use]
     pub fn is_closed(&self, token: Token) -> bool {
         self.closed.is_some_and(|closed| token <= closed) && self.held.is_none_or(|(held, _)| held != token)
     }
 
-    /// Closes `token`, and with it every lower one that is not held. Returns whether that is news.
+    /// Closes `token` and every lower token that is not held. The result says whether the slot changed.
     fn close(&mut self, token: Token) -> Verdict {
         let news = self.closed.is_none_or(|closed| closed < token);
         if news {
@@ -48,7 +48,7 @@ impl Slot {
         Verdict::Closed(news)
     }
 
-    /// Sets resources aside under `token`, if there is `room` for them. Raises `node_term` where the token's is newer.
+    /// Reserves resources for `token` if there is `room`. Raises `node_term` if the token's term is newer.
     pub fn reserve(&mut self, node_term: &mut Term, token: Token, room: bool) -> Verdict {
         if let Some(verdict) = self.screen(node_term, token) {
             return verdict;
@@ -70,7 +70,7 @@ impl Slot {
         }
     }
 
-    /// Turns the reservation of `token` into a promise.
+    /// Commits the reservation of `token`.
     pub fn commit(&mut self, node_term: &mut Term, token: Token) -> Verdict {
         if let Some((held, phase)) = self.held
             && held == token
@@ -90,7 +90,7 @@ impl Slot {
         self.close(token)
     }
 
-    /// What holds for any order that would make the node hold `token`; `None` if it is to be decided.
+    /// Runs the checks common to Reserve and Commit. Returns `None` if they do not decide the outcome.
     fn screen(&self, node_term: &mut Term, token: Token) -> Option<Verdict> {
         if token.term < *node_term {
             return Some(Verdict::Stale(*node_term));
@@ -105,8 +105,8 @@ impl Slot {
         None
     }
 
-    /// Orders the end of `token` by a lead of `order_term`. `Done` means that a stop must be proven first, then
-    /// [`Slot::stopped`] closes it.
+    /// Handles a Close for `token` from the lead of `order_term`. `Done` means that the copy must first be
+    /// proven stopped; [`Slot::stopped`] then closes it.
     pub fn order_close(&mut self, node_term: &mut Term, order_term: Term, token: Token) -> Verdict {
         if order_term < *node_term {
             return Verdict::Stale(*node_term);
@@ -126,8 +126,8 @@ impl Slot {
         }
     }
 
-    /// A stop of `token` has been proven by the runtime, or its reservation has run out. Returns whether the slot
-    /// held it.
+    /// Closes `token` after the runtime has proven its stop or its reservation has expired. Returns `true` if
+    /// the slot held it.
     pub fn stopped(&mut self, token: Token) -> bool {
         if self.held.is_some_and(|(held, _)| held == token) {
             self.held = None;
@@ -137,8 +137,8 @@ impl Slot {
         false
     }
 
-    /// A new term begins: a reservation of an older one can no longer be committed and is closed. Returns the token
-    /// it freed.
+    /// Starts a new term. A reservation of an older term can no longer be committed, so it is closed and its
+    /// token is returned.
     pub fn fence(&mut self, term: Term) -> Option<Token> {
         match self.held {
             Some((token, HeldPhase::Reserved)) if token.term < term => {
@@ -150,8 +150,8 @@ impl Slot {
         }
     }
 
-    /// Whether the slot still says something that `node_term` does not say already. A closed token of an older term
-    /// is refused as stale anyway, so it need not be kept.
+    /// Returns `true` if the slot has information that `node_term` does not imply. A closed token of an older
+    /// term is refused as stale anyway, so it need not be kept.
     #[must_use]
     pub fn is_worth_keeping(&self, node_term: Term) -> bool {
         self.held.is_some() || self.closed.is_some_and(|closed| closed.term >= node_term)

@@ -11,7 +11,7 @@ use codeco_protocol::messages::{AppContext, Profile};
 
 use crate::home::{AppSpec, ServiceSpec};
 
-/// The application as the home keeps it.
+/// Converts an application to the form that the home stores.
 #[must_use]
 pub fn app_spec(resolved: ResolvedApp, app: &CodecoApp, uid: AppUid) -> AppSpec {
     let pairs = |map: BTreeMap<String, String>| map.into_iter().collect::<Vec<_>>();
@@ -44,7 +44,7 @@ pub fn app_spec(resolved: ResolvedApp, app: &CodecoApp, uid: AppUid) -> AppSpec 
     }
 }
 
-/// What an application demands of all its places.
+/// Returns the requirements that an application puts on every node and cluster that runs it.
 #[must_use]
 pub fn demands_of(resolved: &ResolvedApp) -> Demands {
     Demands {
@@ -84,7 +84,7 @@ fn limits_of(spread: Spread) -> SpreadLimits {
     }
 }
 
-/// The profile as machines pass it on.
+/// Converts an API profile to its wire form.
 fn profile_on_wire(profile: api::Profile) -> Profile {
     match profile {
         api::Profile::Greenness => Profile::Greenness,

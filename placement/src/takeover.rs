@@ -1,4 +1,5 @@
-//! What a lead owes before it decides: every enrolled member has reported to its term, or has been waited out.
+//! A new lead's takeover: before the lead decides, every enrolled member must have reported in its term or
+//! been waited out.
 
 use std::collections::BTreeSet;
 
@@ -12,43 +13,44 @@ pub struct Takeover {
 }
 
 impl Takeover {
-    /// Begins: none of `enrolled` has been heard.
+    /// Starts a takeover in which none of `enrolled` has reported yet.
     #[must_use]
     pub fn of(enrolled: impl IntoIterator<Item = NodeId>) -> Self {
         Self { silent: enrolled.into_iter().collect(), waited_out: BTreeSet::new() }
     }
 
-    /// `node` has reported what it holds under the new term.
+    /// Records that `node` has reported its copies in the new term.
     pub fn reported(&mut self, node: NodeId) {
         self.silent.remove(&node);
         self.waited_out.remove(&node);
     }
 
-    /// No lease of `node` holds any more; it has not reported.
+    /// Records that all leases of `node` have expired before it reported.
     pub fn waited_out(&mut self, node: NodeId) {
         if self.silent.remove(&node) {
             self.waited_out.insert(node);
         }
     }
 
-    /// Members neither heard nor waited out.
+    /// Returns the members that have neither reported nor been waited out.
     pub fn silent(&self) -> impl Iterator<Item = NodeId> {
         self.silent.iter().copied()
     }
 
-    /// Whether `node` has reported under this term.
+    /// Returns `true` if `node` has reported in this term.
     #[must_use]
     pub fn has_reported(&self, node: NodeId) -> bool {
         !self.silent.contains(&node) && !self.waited_out.contains(&node)
     }
 
-    /// Whether the lead may decide: until then no unseen replica counts as lost and no offer is answered.
+    /// Returns `true` if the lead may decide. Until then no unseen replica counts as lost and no offer is
+    /// answered.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.silent.is_empty()
     }
 
-    /// Whether all have reported, so that nothing unseen is held anywhere.
+    /// Returns `true` if all members have reported, so no node holds an unseen copy.
     #[must_use]
     pub fn all_reported(&self) -> bool {
         self.silent.is_empty() && self.waited_out.is_empty()

@@ -1,5 +1,5 @@
-//! What others hear of ledger, elector and home, and what these hear of others: facts made of cores, and the other way
-//! round. The shells publish them, and the simulator does.
+//! Conversions between the cores and gossip: builds facts from the ledger, elector and home, and reads other
+//! members' facts for them. Both the shells and the simulator publish these facts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,8 @@ fn has_lease(member: &Member) -> bool {
     !member.lost && member.reported.is_some()
 }
 
-/// The part of a cluster's fact that others should know as soon as it changes; cheap enough to read after each message.
+/// The part of a cluster's fact that must be published as soon as it changes. It is cheap enough to compute
+/// after each message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gist {
     term: Term,
@@ -43,7 +44,7 @@ pub struct Gist {
 }
 
 impl Gist {
-    /// Of a lead, and the elector it is in.
+    /// Computes the digest of a lead and its elector.
     #[must_use]
     pub fn of(lead: &Lead, elector: &Elector) -> Self {
         Self {
@@ -58,7 +59,7 @@ impl Gist {
     }
 }
 
-/// A cluster, in the words of its lead.
+/// Builds the fact that a lead publishes about its cluster.
 #[must_use]
 pub fn cluster_fact(
     cluster: &ClusterName,
@@ -89,7 +90,7 @@ pub fn cluster_fact(
     }
 }
 
-/// Who votes in a cluster, in the words of its lead.
+/// Builds the fact that a lead publishes about its electorate.
 #[must_use]
 pub fn electorate_fact(lead: &Lead, elector: &Elector, now: BootTime) -> Option<ElectorateFact> {
     let electorate = elector.electorate()?;
@@ -102,7 +103,7 @@ pub fn electorate_fact(lead: &Lead, elector: &Elector, now: BootTime) -> Option<
     Some(ElectorateFact { term: lead.term(), version: electorate.version(), voters: voters.collect() })
 }
 
-/// The brake of a lead, engaged `since`.
+/// Builds the fact about a lead's brake, which has been engaged `since` the given time.
 #[must_use]
 pub fn brake_fact(lead: &Lead, missing: Missing, held: usize, since: WallTime) -> BrakeFact {
     BrakeFact {
@@ -114,32 +115,32 @@ pub fn brake_fact(lead: &Lead, missing: Missing, held: usize, since: WallTime) -
     }
 }
 
-/// A runtime's words about a copy, beside those of the ledger.
+/// Details of a copy that come from the runtime and are not in the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RunWords {
-    /// Why, in words, where something is wrong.
+    /// A description of the problem, if there is one.
     pub message: Option<String>,
     /// Process id of its first container, where there is one.
     pub pid: Option<u32>,
-    /// How often its containers were started again.
+    /// Number of container restarts.
     pub restarts: u32,
-    /// Since when it is as it is.
+    /// The time of its last state change.
     pub since: WallTime,
 }
 
-/// Copies of a ledger as they were last told. Ledgers change with each message, and hold hundreds of copies: only those that
-/// differ are made into facts.
+/// The last published state of a ledger's copies. A ledger changes with each message and holds hundreds of
+/// copies, so facts are built only for the copies that differ.
 #[derive(Debug, Default)]
 pub struct CopiesTold(BTreeMap<ReplicaId, CopyGist>);
 
-/// Token, phase, run and generation of a copy, and its runtime's words.
+/// A copy's token, held phase, run phase, generation and runtime details.
 type CopyGist = (Token, HeldPhase, RunPhase, u64, RunWords);
 
-/// New facts of copies, by their keys; `None` where a member has the copy no more.
+/// Updated facts about copies, by key. `None` means that the member no longer has the copy.
 pub type CopyNews = Vec<(FactKey, Option<ReplicaFact>)>;
 
 impl CopiesTold {
-    /// Facts of the copies that differ from what was told. They count as told from then on.
+    /// Returns facts for the copies that have changed since the last call, and marks them as published.
     #[must_use]
     pub fn news(
         &mut self,
@@ -178,7 +179,8 @@ impl CopiesTold {
         gone
     }
 
-    /// Publishes these news. A fact that a full state refuses is news again the next time.
+    /// Publishes the updates. A fact that is refused because the state is full is included in the next
+    /// updates again.
     pub fn publish(&mut self, state: &mut OwnState, news: CopyNews) {
         for (key, fact) in news {
             let Some(fact) = fact else {
@@ -193,7 +195,7 @@ impl CopiesTold {
     }
 }
 
-/// The part of an entry that others hear of; none of a mere reservation.
+/// Returns the published part of an entry; `None` for a mere reservation.
 fn shown(entry: &Entry) -> Option<(Token, HeldPhase, &WorkloadSpec)> {
     let (token, held) = entry.slot.held.filter(|(_, held)| *held != HeldPhase::Reserved)?;
     Some((token, held, entry.spec.as_ref()?))
@@ -218,10 +220,11 @@ fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, gist: &CopyGist) -> Repli
     }
 }
 
-/// An application as it is told of: under which epoch, which specification, and whether it is on its way out or a copy.
+/// A digest of an application: its epoch, its generation or revision, and `true` if it is being deleted or is
+/// only a backup.
 pub type AppGist = (Epoch, u64, bool);
 
-/// The applications a home speaks for, and those it keeps copies of.
+/// Returns digests of the applications that a home owns or keeps backups of.
 #[must_use]
 pub fn apps_told(home: &Home) -> BTreeMap<AppUid, AppGist> {
     let replaced = |uid: &AppUid, app: &App| app.retired && home.copies().any(|(known, _)| known == *uid);
@@ -231,7 +234,7 @@ pub fn apps_told(home: &Home) -> BTreeMap<AppUid, AppGist> {
     copies.chain(own).collect()
 }
 
-/// The facts of those applications for which `news` holds.
+/// Builds the facts of the applications for which `changed` returns `true`.
 #[must_use]
 pub fn app_facts(home: &Home, news: impl Fn(&AppUid) -> bool) -> Vec<AppFact> {
     let replaced = |uid: &AppUid, app: &App| app.retired && home.copies().any(|(known, _)| known == *uid);
@@ -256,7 +259,7 @@ fn app_fact(uid: AppUid, app: &App) -> AppFact {
     }
 }
 
-/// The highest term under which somebody says that it leads `cluster`.
+/// Returns the highest term in which any member claims, by gossip, to lead `cluster`.
 #[must_use]
 pub fn heard_term(views: &Views, cluster: &ClusterName) -> Option<Term> {
     let terms = views.speakers().filter_map(|view| {
@@ -267,7 +270,7 @@ pub fn heard_term(views: &Views, cluster: &ClusterName) -> Option<Term> {
     terms.max()
 }
 
-/// Electorate of `cluster`, in the words of its lead of the highest term.
+/// Returns the electorate of `cluster`, as published by its lead with the highest term.
 #[must_use]
 pub fn heard_electorate(views: &Views, cluster: &ClusterName) -> Option<(Term, Electorate)> {
     let facts = views.speakers().filter_map(|view| {

@@ -1,13 +1,13 @@
-//! Places for replicas that come together and talk to each other.
+//! Joint placement of communicating replicas that arrive together.
 //!
-//! The first of them would go where it is best off alone, and draw the others after it. So each is looked at again, with all
-//! others where they would be, until none is better off elsewhere.
+//! Placed one by one, the first replica would take the place that is best for it alone and pull the others
+//! after it. So each replica is placed again, given the tentative places of all others, until none moves.
 
-/// Most times that each is looked at.
+/// Maximum number of rounds.
 const TIMES: usize = 4;
 
-/// A place for each of `count` replicas: the `best` one, given those of the others. Those that do not `talk` to any of them are
-/// looked at once.
+/// Returns a place for each of `count` replicas: the `best` one, given the places of the others. A replica
+/// for which `talks` is false has no channel to the others and is placed only once.
 pub fn together<P: Copy + PartialEq>(
     count: usize,
     talks: impl Fn(usize) -> bool,

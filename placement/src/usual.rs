@@ -1,8 +1,9 @@
-//! What a replica adds to the terms of the objective, and what those come to for an average one.
+//! The scale of scores: a replica's contribution to each term of the objective, and the values for an average
+//! replica.
 //!
-//! The search that looks at all replicas of a cluster (`rebalance/terms.rs`) and the choice of a node for one of them
-//! count the same by the same measure: a part of a node's score is what the term of that name would rise by, in
-//! replicas.
+//! The planner, which optimizes all replicas of a cluster (`rebalance/terms.rs`), and the choice of a node
+//! for one replica use the same scale. Each part of a node's score is the increase of the term of the same
+//! name, in units of an average replica.
 
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Micros, MilliWatts};
@@ -11,52 +12,52 @@ use super::score::{DELAY_REFERENCE, N, Site};
 
 /// Share of a resource above which load counts four times more.
 pub const SAFETY_SHARE: f64 = 0.8;
-/// Load above these shares of a node counts, with these weights.
+/// Load thresholds, as shares of a node, each with the weight of the load above it.
 pub(super) const LEVELS: [(f64, f64); 2] = [(0.5, 1.0), (SAFETY_SHARE, 4.0)];
-/// Delay above what a channel asks for counts so many times more.
+/// Extra weight of the delay above a channel's limit.
 pub(super) const LATE: f64 = 4.0;
-/// Share of all demand that, above [`LEVELS`], counts as one.
+/// The unit of the load term: this share of the total demand, lying above [`LEVELS`].
 const CROWDED: f64 = 0.25;
-/// The smallest divisor of a term, as a share of what it would be if every replica, or channel, counted once.
+/// Lower bound on a term's divisor, as a share of the number of replicas or channels.
 const FLOOR: f64 = 0.1;
-/// The load of a node is reckoned to rise or fall by up to this share of it while a replica is there. So an emptier
-/// node is always a little better.
+/// A node's load is assumed to vary by up to this share of its capacity while a replica is there. So an
+/// emptier node always scores a little better.
 const SWING: f64 = 0.5;
 
-/// Thousandths of a core that a replica is reckoned to take at least: what asks for nothing takes something all the
-/// same.
+/// Minimum CPU use assumed for a replica, in millicores. A replica that requests nothing still uses some.
 const SMALLEST: f64 = 10.0;
 
-/// Sums over a cluster that do not depend on where its replicas are.
+/// Totals over a cluster that do not depend on the placement of its replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Sums {
     nodes: f64,
-    /// Thousandths of cores, and bytes.
+    /// Total capacity: CPU in millicores, and memory in bytes.
     cores: f64,
     memory: f64,
     /// Power of idle nodes, in mW.
     idle: f64,
-    /// Sums over nodes of what a thousandth of a core draws, in mW: above idle, and with its share of idle power.
+    /// Power per millicore in mW, summed over nodes: `draw` excludes idle power, and `share` includes it.
     draw: f64,
     share: f64,
-    /// Nodes whose power is known.
+    /// Number of nodes whose power is known.
     powered: f64,
-    /// Sum over nodes of the price of a core, and how many have one.
+    /// The price of a core summed over nodes, and the number of nodes that have a price.
     price: f64,
     priced: f64,
     replicas: f64,
-    /// Thousandths of cores that all replicas ask for.
+    /// Total CPU requests of all replicas, in millicores.
     demand: f64,
-    /// Pairs of replicas of one service.
+    /// Number of replica pairs within the same service.
     pairs: f64,
-    /// Pairs of replicas that talk to each other, and how often the mean delay of the cluster is their limit.
+    /// Number of communicating replica pairs, and the sum over those pairs of the cluster's mean delay
+    /// divided by their limit.
     channels: f64,
     limits: f64,
 }
 
 #[allow(clippy::cast_precision_loss)]
 impl Sums {
-    /// Counts a node.
+    /// Adds a node.
     pub fn add_node(
         &mut self,
         capacity: &Resources,
@@ -79,50 +80,50 @@ impl Sums {
         }
     }
 
-    /// Counts a service with so many replicas, which ask for so many thousandths of cores together.
+    /// Adds a service with `replicas` replicas that request `demand` millicores in total.
     pub fn add_service(&mut self, replicas: f64, demand: f64) {
         self.replicas += replicas;
         self.demand += demand;
         self.pairs += replicas * (replicas - 1.0) / 2.0;
     }
 
-    /// Counts a channel between so many pairs of replicas, in a cluster with this mean delay.
+    /// Adds a channel between `pairs` replica pairs, in a cluster whose mean delay is `mean`.
     pub fn add_channel(&mut self, pairs: f64, limit: Option<Micros>, mean: f64) {
         self.channels += pairs;
         self.limits += pairs * mean / limit_of(limit);
     }
 
-    /// Thousandths of cores above [`LEVELS`] that count as one.
+    /// The unit of the load term, in millicores above [`LEVELS`].
     pub(super) fn load(&self) -> f64 {
         self.demand * CROWDED
     }
 
-    /// Thousandths of a core for each byte of memory.
+    /// The conversion factor from bytes of memory to millicores.
     pub(super) fn memory(&self) -> f64 {
         self.cores / self.memory.max(1.0)
     }
 
-    /// Pairs of copies on one node that count as one.
+    /// The unit of the spread term, in pairs of copies on the same node.
     pub(super) fn spread(&self) -> f64 {
         (self.pairs / self.nodes.max(1.0)).max(self.replicas.max(1.0) * FLOOR)
     }
 
-    /// Delays, as parts of their limits, that count as one.
+    /// The unit of the delay term, in multiples of the delay limits.
     pub(super) fn delay(&self) -> f64 {
         self.limits.max(self.channels.max(1.0) * FLOOR)
     }
 
-    /// Power that counts as one, in mW.
+    /// The unit of the power term, in mW.
     pub(super) fn power(&self) -> f64 {
         self.idle + self.demand * self.draw / self.nodes.max(1.0)
     }
 
-    /// Price that counts as one, for thousandths of cores.
+    /// The unit of the price term, in millicores times the price of a core.
     pub(super) fn price(&self) -> f64 {
         self.demand * self.price / self.nodes.max(1.0)
     }
 
-    /// The same for an average replica.
+    /// Returns the units of the terms for an average replica.
     #[must_use]
     pub fn usual(&self) -> Usual {
         let replicas = self.replicas.max(1.0);
@@ -135,7 +136,7 @@ impl Sums {
                 load,
                 self.spread() / replicas,
                 self.delay() / replicas,
-                // Not as in a sum over the cluster, which has the idle power of nodes that nobody uses in it.
+                // This differs from the cluster's power term, which includes the idle power of unused nodes.
                 size * self.share / self.powered.max(1.0) / 1_000.0,
                 1.0,
                 size * self.price / self.priced.max(1.0) / 1_000.0,
@@ -144,18 +145,19 @@ impl Sums {
     }
 }
 
-/// What the parts of a node's score come to for an average replica of its cluster.
+/// The value of each score part for an average replica of the cluster. Node scores are normalized by these
+/// values.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Usual {
-    /// Thousandths of a core that count like a byte of memory.
+    /// The conversion factor from bytes of memory to millicores.
     memory: f64,
-    /// In the order and units of the parts.
+    /// The values, in the order and units of the score parts.
     pub(super) parts: [f64; N],
 }
 
 impl Usual {
-    /// What the terms would rise by if a replica went there, in the order of the parts; `None` where an input is
-    /// unknown.
+    /// Returns the increase of each term if a replica were placed on `site`, in the order of the parts. A
+    /// value is `None` if its input is unknown.
     pub(super) fn raw(&self, site: &Site, wanted: &Resources) -> [Option<f64>; N] {
         let of = |all: f64, free: f64, add: f64| (all.max(1.0), (all - free).max(0.0), add);
         let cpu = of(site.capacity.cpu.as_f64(), site.free.cpu.as_f64(), wanted.cpu.as_f64().max(SMALLEST));
@@ -179,7 +181,8 @@ impl Usual {
     }
 }
 
-/// How much of a node counts as load if this share of it is in use, give or take `swing`, and each as likely.
+/// Returns the expected weighted load of a node whose usage is uniformly distributed within `swing` of
+/// `share`.
 fn above(share: f64, swing: f64) -> f64 {
     let over = |level: f64| match share - level {
         over if over >= swing => over,
@@ -189,13 +192,13 @@ fn above(share: f64, swing: f64) -> f64 {
     LEVELS.iter().map(|(level, factor)| factor * over(*level)).sum()
 }
 
-/// What a delay on a channel counts, in limits.
+/// Returns the weighted delay of a channel, in multiples of its limit.
 pub(super) fn delay_in_limits(delay: Micros, limit: Option<Micros>) -> f64 {
     let all = delay.as_f64() / limit_of(limit);
     if limit.is_some() { all + LATE * (all - 1.0).max(0.0) } else { all }
 }
 
-/// The limit of a channel, or what stands for one.
+/// Returns a channel's delay limit in microseconds, or the reference delay if it has none.
 pub(super) fn limit_of(limit: Option<Micros>) -> f64 {
     limit.unwrap_or(DELAY_REFERENCE).as_f64().max(1.0)
 }

@@ -1,4 +1,4 @@
-//! What the fleet may do in a Kubernetes cluster with pods that are not its own.
+//! The fleet's authority over foreign pods in a Kubernetes cluster.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// See the module. Each may do what those before it may.
+/// Authority of the fleet over pods that it does not manage. Each level includes the previous ones.
 #[derive(
     Debug,
     Clone,
@@ -26,12 +26,12 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Authority {
-    /// Nothing but look, and tell what it would have done.
+    /// Only observe, and report the placements that the fleet would have made.
     #[default]
     Observe,
-    /// Give a node to pods that ask for it.
+    /// Schedule pods that name this scheduler.
     Place,
-    /// End pods for more important ones.
+    /// Also preempt pods for more important ones.
     Move,
 }
 
@@ -45,7 +45,7 @@ impl fmt::Display for Authority {
     }
 }
 
-/// A text that is none of them.
+/// Error for a string that is not an authority level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("found {0:?}, expected observe, place or move")]
 pub struct UnknownAuthority(String);

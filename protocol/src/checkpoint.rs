@@ -1,7 +1,9 @@
-//! What a copy of a replica leaves for the next one: a reference to its checkpoint, never the state itself.
+//! Checkpoint hand-over: a copy of a replica leaves its successor a reference to its state, never the state
+//! itself.
 //!
-//! Only for replicas that may run once only (`fence`): where two may run, «the copy before» means nothing. A node gets
-//! the reference as variables of the specification it is to run, so nothing on the way to it has to know of them.
+//! Applies only to `fence` replicas, because «the previous copy» is undefined if two may run at once. The
+//! reference reaches the node as environment variables in the workload spec, so no component in between needs
+//! to know about it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,22 +14,23 @@ use crate::workload::{ContainerSpec, WorkloadSpec};
 
 /// Variable with the reference that an earlier copy has left.
 pub const ENV_CHECKPOINT: &str = "CODECO_CHECKPOINT";
-/// Variable that says whether the copy that ran last has left it (`true`), or another one has run since (`false`).
+/// Variable that is `true` if the most recent copy left the reference, and `false` if another copy has run
+/// since.
 pub const ENV_CHECKPOINT_FRESH: &str = "CODECO_CHECKPOINT_FRESH";
-/// Variable with the file into which a copy writes its reference as it ends.
+/// Variable with the path of the file to which a copy writes its reference when it exits.
 pub const ENV_CHECKPOINT_FILE: &str = "CODECO_CHECKPOINT_FILE";
 /// Longest reference, in bytes.
 pub const REFERENCE_BYTES_MAX: usize = 1_024;
 
-/// Where a checkpoint is, in the words of the application: a URL, a version, a number. UTF-8 without NUL, 1 to
-/// [`REFERENCE_BYTES_MAX`] bytes.
+/// The application-defined location of a checkpoint, such as a URL, version or number. UTF-8 without NUL, 1
+/// to [`REFERENCE_BYTES_MAX`] bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
 pub struct Reference(Arc<str>);
 
-/// Why something is no reference.
+/// The reason why a reference is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceError {
-    /// Nothing is there.
+    /// The reference is empty.
     #[error("it is empty")]
     Empty,
     /// More than [`REFERENCE_BYTES_MAX`].
@@ -35,16 +38,16 @@ pub enum ReferenceError {
         "it is longer than {REFERENCE_BYTES_MAX} bytes: leave a reference to the state, not the state itself"
     )]
     TooLong,
-    /// No text.
+    /// Invalid UTF-8 at this offset.
     #[error("byte {0} is not UTF-8")]
     NotUtf8(usize),
-    /// No variable can hold it.
+    /// A NUL byte at this offset; environment variables cannot contain one.
     #[error("byte {0} is NUL")]
     Nul(usize),
 }
 
 impl Reference {
-    /// What a process has written, less the ends of lines after it.
+    /// Parses the bytes that a process wrote, ignoring trailing line endings.
     ///
     /// # Errors
     /// [`ReferenceError`].
@@ -65,14 +68,14 @@ impl Reference {
         Ok(Self(text.into()))
     }
 
-    /// As text.
+    /// Returns the reference as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// Its length only: it may be a signed URL, which is nobody else's business.
+/// Prints only the length, because the reference may be a secret such as a signed URL.
 impl fmt::Debug for Reference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Reference({} bytes)", self.0.len())
@@ -96,12 +99,12 @@ impl<'de, C> bincode::BorrowDecode<'de, C> for Reference {
     }
 }
 
-/// What the next copy is told.
+/// The checkpoint passed to the next copy.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Checkpoint {
     /// The last reference that is known.
     pub reference: Reference,
-    /// Whether the copy that ran last has left it. Otherwise state written since may be missing.
+    /// True if the most recent copy left the reference. Otherwise, state written since may be missing.
     pub fresh: bool,
 }
 
@@ -113,7 +116,7 @@ impl ContainerSpec {
         }
     }
 
-    /// Something has run since: what it is told of is not fresh any more.
+    /// Marks the container's checkpoint as not fresh, because a copy has run since it was written.
     pub fn outlive_checkpoint(&mut self) {
         for (_, value) in self.env.iter_mut().filter(|(name, _)| name == ENV_CHECKPOINT_FRESH) {
             "false".clone_into(value);
@@ -122,7 +125,7 @@ impl ContainerSpec {
 }
 
 impl WorkloadSpec {
-    /// Has every container told of a checkpoint.
+    /// Sets the checkpoint variables in every container.
     pub fn hand_over(&mut self, checkpoint: &Checkpoint) {
         for container in &mut self.containers {
             container.set(ENV_CHECKPOINT, checkpoint.reference.as_str());
@@ -130,12 +133,12 @@ impl WorkloadSpec {
         }
     }
 
-    /// Something has run since: what its containers are told of is not fresh any more.
+    /// Marks the checkpoint of every container as not fresh, because a copy has run since it was written.
     pub fn outlive_checkpoint(&mut self) {
         self.containers.iter_mut().for_each(ContainerSpec::outlive_checkpoint);
     }
 
-    /// What its containers are told.
+    /// Returns the checkpoint set in the containers' variables.
     #[must_use]
     pub fn checkpoint(&self) -> Option<Checkpoint> {
         let env = &self.containers.first()?.env;
@@ -159,7 +162,7 @@ mod tests {
         assert_eq!(read(&[b'x'; REFERENCE_BYTES_MAX + 1]), Err(ReferenceError::TooLong));
         assert_eq!(read(b"ab\xff"), Err(ReferenceError::NotUtf8(2)));
         assert_eq!(read(b"a\0b"), Err(ReferenceError::Nul(1)));
-        // Who says it over the wire is no more believed than who writes it into a file.
+        // A reference from the wire is validated like one from a file.
         let config = bincode::config::standard();
         let bytes = bincode::encode_to_vec("x".repeat(2_000), config).unwrap();
         assert!(bincode::decode_from_slice::<Reference, _>(&bytes, config).is_err());

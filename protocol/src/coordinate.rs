@@ -1,8 +1,8 @@
-//! Where a member is in the network: a point whose distance to another one estimates the round trip between the two.
+//! Network coordinates: the distance between two members' points estimates their round-trip time.
 //!
-//! Three dimensions and a height, as in Vivaldi (Dabek et al., SIGCOMM 2004, §5.4): the distance of the points stands for
-//! the wide area, the heights for the access links at both ends. How members find their points is `codeco_actors::netma`.
-//! On the wire everything is a whole number of bounded size: there is no such thing as an infinite coordinate.
+//! Three dimensions and a height, as in Vivaldi (Dabek et al., SIGCOMM 2004, §5.4): the Euclidean distance
+//! models the wide-area network, the heights model the access links. Members compute their coordinates in
+//! `codeco_actors::netma`. All wire values are bounded integers, so a coordinate cannot be infinite.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -10,39 +10,39 @@ use bincode::{Decode, Encode};
 
 use crate::units::Micros;
 
-/// Dimensions of the plane part.
+/// Number of Euclidean dimensions.
 pub const DIMENSIONS: usize = 3;
-/// Largest amount of each dimension, and largest height: ten seconds.
+/// Maximum magnitude of each axis and of the height: ten seconds.
 pub const EXTENT_MAX_US: u32 = 10_000_000;
-/// An error is a share of the distance, in thousandths; at most this.
+/// Maximum relative error, in thousandths of the distance.
 pub const ERROR_MAX_PERMILLE: u16 = 2_000;
-/// A point with a larger error says nothing: nothing is estimated from it.
+/// Coordinates with a larger error are not used for estimates.
 pub const ERROR_USABLE_PERMILLE: u16 = 1_000;
-/// Points are no finer than this: a member does not publish a smaller move.
+/// Resolution of coordinates: a member does not publish a smaller move.
 pub const RESOLUTION: Micros = Micros(1_000);
 
-/// A member's point, as it says itself.
+/// A member's self-reported network coordinate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Coordinate {
     /// Position, in microseconds along each axis.
     pub position: [i32; DIMENSIONS],
-    /// Height above the plane, in microseconds: what every path to this member costs.
+    /// Height in microseconds: the latency common to every path to this member.
     pub height: u32,
     /// Error of estimates from this point, in thousandths of the round trip, or of [`RESOLUTION`] if that is longer.
     pub error_permille: u16,
 }
 
-/// A round trip that was not measured.
+/// An estimated round-trip time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Estimate {
     /// Round trip.
     pub round_trip: Micros,
-    /// How far it may be off, as a share of it, in thousandths.
+    /// Relative error, in thousandths.
     pub error_permille: u16,
 }
 
 impl Coordinate {
-    /// Itself, unless a bound is exceeded: a point of somebody who does not keep to them is no point.
+    /// Returns the coordinate, or `None` if it is out of bounds.
     #[must_use]
     pub fn checked(self) -> Option<Self> {
         let within = self.position.iter().all(|axis| axis.unsigned_abs() <= EXTENT_MAX_US)
@@ -51,7 +51,8 @@ impl Coordinate {
         within.then_some(self)
     }
 
-    /// The round trip between two points; `None` where one of them is out of bounds, or too unsure to say anything.
+    /// Estimates the round-trip time to `other`. Returns `None` if either coordinate is out of bounds or its
+    /// error is too large.
     #[must_use]
     pub fn estimate(&self, other: &Self) -> Option<Estimate> {
         let (here, there) = (self.checked()?, other.checked()?);

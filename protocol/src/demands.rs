@@ -1,5 +1,6 @@
-//! What an application demands of the places it runs on, and what places declare about themselves, as machines pass it
-//! on. Made from the manifest by the hub; the meaning of each field for users is in `docs/application-model.md`.
+//! Placement requirements of applications, and declared properties of nodes and clusters, as members exchange
+//! them. The hub derives the requirements from the manifest; `docs/application-model.md` explains each field
+//! for users.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +18,8 @@ pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// Label of a node with its [`architecture`].
 pub const ARCH_LABEL: &str = "kubernetes.io/arch";
 
-/// An architecture as Kubernetes names it, by Go's `GOARCH` (go.dev/doc/install/source), given that name or Rust's.
+/// Converts a Rust or Go architecture name to the one Kubernetes uses, Go's `GOARCH`
+/// (go.dev/doc/install/source).
 #[must_use]
 pub fn architecture(name: &str) -> &str {
     match name {
@@ -31,13 +33,13 @@ pub fn architecture(name: &str) -> &str {
 }
 /// Label of the zone a node is in, as in Kubernetes.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
-/// Most regions a service may name.
+/// Maximum number of regions that a service may name.
 pub const REGIONS_MAX: usize = 16;
 
-/// A declared level, of security, compliance or portability. The declaration is an operator's word; nothing measures it.
+/// A level of security, compliance or portability. An operator declares it; nothing measures it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub enum Level {
-    /// None; demands nothing.
+    /// No level; as a requirement, any node satisfies it.
     #[default]
     None,
     /// Low.
@@ -54,7 +56,7 @@ impl Level {
     /// Every level, lowest first.
     pub const ALL: [Self; 5] = [Self::None, Self::Low, Self::Medium, Self::Good, Self::High];
 
-    /// Its name.
+    /// Returns the level's name.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -81,50 +83,52 @@ impl FromStr for Level {
     }
 }
 
-/// Who is served first where there is not room for all. Copies of a lower class give way where nothing else makes room.
+/// Scheduling priority. Copies of a lower class are preempted if there is no other way to make room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub enum Priority {
-    /// With what is left.
+    /// Lowest priority.
     #[default]
     BestEffort,
-    /// Before best effort.
+    /// Higher than best effort.
     Silver,
-    /// First.
+    /// Highest priority.
     Gold,
 }
 
-/// How much keeping copies of a service apart weighs, beyond what the profile says.
+/// Extra weight, beyond the profile's, for spreading the copies of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub enum Apart {
-    /// As the profile weighs it.
+    /// No extra weight.
     #[default]
     Profile,
-    /// Much, among the nodes of a cluster.
+    /// Strongly prefer different nodes.
     Nodes,
-    /// Much, among clusters, and among the nodes of each.
+    /// Strongly prefer different clusters, and different nodes within each.
     Clusters,
 }
 
-/// What an application demands of all its places.
+/// Placement requirements that apply to a whole application.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct Demands {
-    /// Who is served first.
+    /// Scheduling priority.
     pub priority: Priority,
     /// Lowest level of security a node must declare.
     pub security: Level,
     /// Lowest level of compliance a node must declare.
     pub compliance: Level,
-    /// How much keeping copies apart weighs.
+    /// Weight of spreading copies.
     pub apart: Apart,
-    /// Per cent of the fleet's power at full load that all its copies may draw together; `None` is no limit.
+    /// Limit on the total power of all copies, as a percentage of the fleet's power at full load; `None` is
+    /// no limit.
     pub energy_limit_percent: Option<u8>,
-    /// Copies wanted of each service, so that a lead knows how many are elsewhere.
+    /// Desired replicas per service, so that a lead knows how many run in other clusters.
     pub copies: Vec<(ServiceName, u32)>,
-    /// How long its home may be silent before another member that keeps a copy of it becomes its home; `None` is for ever.
+    /// Time for which the home may be unreachable before a keeper adopts the application; `None` disables
+    /// adoption.
     pub adopt_after: Option<Micros>,
 }
 
-/// Most copies of one service in one place.
+/// Maximum number of copies of one service per topology domain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct SpreadLimits {
     /// On one node.
@@ -136,68 +140,71 @@ pub struct SpreadLimits {
 }
 
 impl SpreadLimits {
-    /// Whether nothing is limited.
+    /// Returns `true` if no limit is set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// What a home tells a lead about the place of one replica. Everything in it can be judged by the lead alone, also
-/// while it is cut off.
+/// Placement rules for one replica, sent by the home to a lead. The lead can evaluate all of them locally,
+/// even while cut off.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct PlaceRules {
-    /// Most copies of its service in one place.
+    /// Spread limits of the replica's service.
     pub spread: SpreadLimits,
-    /// Regions it may be in; empty is anywhere.
+    /// Allowed regions; empty means any.
     pub regions: Vec<String>,
-    /// Copies of its service that are in a zone, in other clusters.
+    /// Number of the service's copies in other clusters, per zone.
     pub zones_elsewhere: Vec<(String, u32)>,
-    /// This replica's part of what its application may draw; `None` is no limit. Zero where the fleet's power is not
-    /// known.
+    /// This replica's share of the application's power limit; `None` is no limit. Zero if the fleet's power
+    /// is unknown.
     pub power_max: Option<MilliWatts>,
-    /// The region of the cluster, as its labels say.
+    /// The cluster's region, from its labels.
     pub cluster_region: Option<String>,
-    /// Bandwidth of its ASSURED channels that may have to leave the cluster: reserved on the cluster's uplink.
+    /// Bandwidth to reserve on the cluster's uplink for `ASSURED` channels that may leave the cluster.
     pub uplink: BitsPerSecond,
-    /// Services whose copies are to be placed anew after it, where it is: they do not hold it where they are.
+    /// Services whose copies will be moved to follow this replica, so their current location must not attract
+    /// it.
     pub followers: Vec<ServiceName>,
-    /// Taints of nodes that it can live with.
+    /// Tolerations of node taints.
     pub tolerations: Vec<Toleration>,
 }
 
-/// What a node declares beside its resources and labels. `None` is unknown, which is never read as free or enough.
+/// Declared properties of a node, besides resources and labels. `None` is unknown, and never counts as free
+/// or sufficient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct NodeTraits {
     /// Level of security.
     pub security: Option<Level>,
     /// Level of compliance.
     pub compliance: Option<Level>,
-    /// Level of portability: how easily work moves off it.
+    /// Level of portability: the ease of moving work off the node.
     pub portability: Option<Level>,
-    /// Price of one core for one hour, in thousandths of the unit of money the operator counts in.
+    /// Price of one core-hour, in thousandths of the operator's currency unit.
     pub cost: Option<u64>,
-    /// Capacity of its link to the cluster's fabric, both directions together.
+    /// Capacity of the node's link to the cluster network, both directions together.
     pub link: Option<BitsPerSecond>,
-    /// Whether nothing on it ends a replica in time when it is cut off: it takes none that may run once only.
+    /// True if nothing on the node stops a replica in time when it is cut off. Such a node accepts no `fence`
+    /// replicas.
     pub unfenced: bool,
 }
 
-/// What a lead declares about its cluster as a whole.
+/// Cluster-wide properties, declared by the lead.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct ClusterTraits {
     /// Capacity of the cluster's uplink, both directions together.
     pub uplink: Option<BitsPerSecond>,
-    /// What ASSURED channels have reserved of it.
+    /// Uplink bandwidth reserved by `ASSURED` channels.
     pub uplink_reserved: BitsPerSecond,
-    /// Power at full load of the nodes that declare it, together.
+    /// Total power at full load of the nodes that declare it.
     pub power: Option<MilliWatts>,
-    /// Zones of its nodes, by name, where they have one.
+    /// Zone of each node that has one.
     pub zones: Vec<(crate::ids::NodeName, String)>,
 }
 
 impl ClusterTraits {
-    /// What is left of the uplink; `None` if its capacity is not known.
+    /// Returns the unreserved uplink bandwidth, or `None` if the capacity is unknown.
     #[must_use]
     pub fn uplink_free(&self) -> Option<BitsPerSecond> {
         self.uplink.map(|capacity| capacity.saturating_sub(self.uplink_reserved))

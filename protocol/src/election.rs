@@ -1,8 +1,8 @@
-//! Messages of an election: who may lead a cluster, and the copies of the lead's records.
+//! Messages for electing a cluster's lead and for replicating its records.
 //!
-//! They travel as [`crate::messages::ControlMessage::Election`], are safe to lose, repeat and reorder, and each is small:
-//! a snapshot goes in pages, a record that is longer than a page goes with a snapshot. Records are opaque here: only
-//! leads understand them.
+//! They travel as [`crate::messages::ControlMessage::Election`] and are safe to lose, duplicate and reorder.
+//! Each is small: a snapshot is sent in pages, and a record larger than a page is sent as part of a snapshot.
+//! Records are opaque here; only leads decode them.
 
 use bincode::{Decode, Encode};
 
@@ -10,103 +10,104 @@ use crate::ids::Incarnation;
 use crate::token::Term;
 use crate::wire::Opaque;
 
-/// Most bytes of one page, or of one record sent by itself.
+/// Maximum size in bytes of a page, or of a record sent on its own.
 pub const PAGE_BYTES_MAX: usize = 24 << 10;
-/// Most pages of one snapshot: 192 MiB.
+/// Maximum number of pages in a snapshot: 192 MiB.
 pub const PAGES_MAX: u32 = 8_192;
 
-/// How far a voter's copy of the lead's records goes.
+/// A position in the lead's log of records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub struct Position {
     /// The lead's term.
     pub term: Term,
-    /// Zero for the snapshot that opened the term; then one more for each record.
+    /// Zero for the snapshot that opened the term; incremented for each record.
     pub sequence: u64,
 }
 
-/// One message between voters, or between a lead and a member that is to become one.
+/// A message between voters, or between a lead and a prospective voter.
 ///
-/// `life` is the life of the *voter's* journal, also in what the voter sends: a voter that lost its disk neither
-/// answers for its earlier life nor is taken for it.
+/// `life` is always the incarnation of the *voter's* journal, in both directions. A voter that lost its disk
+/// therefore neither answers for its earlier incarnation nor is mistaken for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum ElectionMessage {
-    /// Candidate, later lead → voter: your vote, or your lease again.
+    /// Candidate or lead → voter: requests a vote, or renews the lease.
     Ask {
-        /// The life of the voter meant.
+        /// Incarnation of the addressed voter.
         life: Incarnation,
-        /// Ties the answer to the time of asking.
+        /// Matches the answer to the time of the request.
         nonce: u64,
-        /// The term wanted, or held.
+        /// The term requested or held.
         term: Term,
-        /// How far the candidate's own records go.
+        /// Position of the candidate's last record.
         last: Position,
-        /// Whether only to say what the answer would be: asked before a term is raised, so that a member that returns
-        /// from a cut deposes no healthy lead.
+        /// True for a pre-vote, which only asks what the answer would be. It precedes raising the term, so
+        /// that a member returning from a partition does not depose a healthy lead.
         canvass: bool,
     },
-    /// Voter → candidate: yes.
+    /// Voter → candidate: the vote is granted.
     Granted {
-        /// The voter's life.
+        /// The voter's incarnation.
         life: Incarnation,
-        /// The question.
+        /// Nonce of the request.
         nonce: u64,
-        /// Its term.
+        /// Term of the request.
         term: Term,
-        /// Whether it only would.
+        /// True if this answers a pre-vote.
         canvass: bool,
-        /// How far the voter's records go.
+        /// Position of the voter's last record.
         last: Position,
     },
-    /// Voter → candidate: no.
+    /// Voter → candidate: the vote is refused.
     Refused {
-        /// The voter's life.
+        /// The voter's incarnation.
         life: Incarnation,
-        /// The latest term it voted for.
+        /// The latest term that the voter voted in.
         promised: Term,
     },
-    /// Lead → member: in which life is the journal in which you would keep votes and records?
+    /// Lead → member: asks for the incarnation of the journal that would store its votes and records.
     Invite,
-    /// Member → whoever asked, or asked for another life of it: in this one.
+    /// Member → sender: reports its incarnation, in reply to `Invite` or to a message for another
+    /// incarnation.
     Life {
-        /// The member's life.
+        /// The member's incarnation.
         life: Incarnation,
     },
-    /// Lead → voter: part of all its records up to a position.
+    /// Lead → voter: one page of a snapshot of the lead's records.
     Page {
-        /// The life of the voter meant.
+        /// Incarnation of the addressed voter.
         life: Incarnation,
-        /// How far the records go.
+        /// The snapshot's position.
         at: Position,
-        /// Which page, from zero.
+        /// Page number, from zero.
         number: u32,
-        /// How many there are.
+        /// Total number of pages.
         pages: u32,
         /// At most [`PAGE_BYTES_MAX`].
         bytes: Opaque,
     },
-    /// Voter → lead: that page is on disk; the next one, please.
+    /// Voter → lead: acknowledges a persisted page and requests the next.
     Taken {
-        /// The voter's life.
+        /// The voter's incarnation.
         life: Incarnation,
         /// The snapshot's position.
         at: Position,
-        /// Pages in order from zero that are there.
+        /// Number of consecutive pages stored, counted from page zero.
         pages: u32,
     },
     /// Lead → voter: the next record.
     Append {
-        /// The life of the voter meant.
+        /// Incarnation of the addressed voter.
         life: Incarnation,
-        /// Where it goes.
+        /// Position of the record.
         at: Position,
         /// At most [`PAGE_BYTES_MAX`].
         record: Opaque,
     },
-    /// Voter → lead: my records go this far, on disk.
+    /// Voter → lead: acknowledges the records persisted so far.
     Stored {
-        /// The voter's life.
+        /// The voter's incarnation.
         life: Incarnation,
-        /// How far.
+        /// Position of the last persisted record.
         last: Position,
     },
 }

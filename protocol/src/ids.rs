@@ -11,14 +11,14 @@ use uuid::Uuid;
 /// Longest name accepted, as in Kubernetes (RFC 1123 label).
 pub const NAME_LEN_MAX: usize = 63;
 
-/// Why a text is not a name.
+/// Error for a string that is not a valid name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{found:?} is not a name: expected 1 to 63 lower-case letters, digits or '-', starting and ending with a \
      letter or digit (RFC 1123 label)"
 )]
 pub struct NameError {
-    /// What was found, cut to 80 characters.
+    /// The input, truncated to 80 characters.
     pub found: String,
 }
 
@@ -29,7 +29,7 @@ fn is_label(text: &str) -> bool {
         && edge(text.chars().last())
 }
 
-/// Labels with dots between them.
+/// Returns `true` for RFC 1123 labels joined by dots.
 fn is_dotted(text: &str) -> bool {
     text.split('.').all(is_label)
 }
@@ -44,7 +44,7 @@ macro_rules! name_type {
     ($(#[$doc:meta])* $name:ident, $is_right:ident) => {
         $(#[$doc])*
         ///
-        /// Names are in all that is told of members: a copy shares the text.
+        /// Cloning shares the string, because names appear in most facts about members.
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
         pub struct $name(Arc<str>);
 
@@ -52,7 +52,7 @@ macro_rules! name_type {
             /// Checks `text` against RFC 1123.
             ///
             /// # Errors
-            /// [`NameError`] with what was found and what was expected.
+            /// [`NameError`] with the rejected input and a description of a valid name.
             pub fn new(text: impl Into<String>) -> Result<Self, NameError> {
                 let text = text.into();
                 check_name(&text, $is_right)?;
@@ -121,12 +121,12 @@ name_type! {
     ClusterName
 }
 name_type! {
-    /// A node inside its cluster, as people call it. The identity is [`NodeId`]. It may have dots, as nodes of Kubernetes that
-    /// are called by their host's full name.
+    /// Display name of a node within its cluster; its identity is [`NodeId`]. May contain dots, like
+    /// Kubernetes nodes that are named after their host's FQDN.
     NodeName, is_dotted
 }
 name_type! {
-    /// A hub, as people call it.
+    /// Display name of a hub.
     HubName
 }
 name_type! {
@@ -149,7 +149,7 @@ macro_rules! uuid_type {
         pub struct $name(pub u128);
 
         impl $name {
-            /// A new random (version 4) id. Shells only: cores are handed their ids.
+            /// Returns a new random (version 4) id. For shells only: cores receive their ids as input.
             #[must_use]
             pub fn random() -> Self {
                 Self(Uuid::new_v4().as_u128())
@@ -190,26 +190,26 @@ macro_rules! uuid_type {
 }
 
 uuid_type! {
-    /// A member's identity: the uuid in its certificate. A node keeps it for life; a re-installed node gets a new one.
+    /// A member's identity: the uuid in its certificate. A node keeps it until it is reinstalled.
     MemberId
 }
 uuid_type! {
-    /// One life of an application: a deleted and re-created application of the same name has another uid.
+    /// Unique id of an application. An application that is deleted and created again gets a new one.
     AppUid
 }
 uuid_type! {
-    /// One life of a node's journal. A node that loses its disk comes back with another incarnation.
+    /// Id of a node's journal. A node that loses its disk comes back with a new incarnation.
     Incarnation
 }
 uuid_type! {
-    /// A decision, which is also its trace id.
+    /// Id of a decision, also used as its trace id.
     DecisionId
 }
 
 /// A node's identity. An alias, because the certificate has one uuid per member whatever its role.
 pub type NodeId = MemberId;
 
-/// What a member is allowed to be. Comes from its certificate, never from a message.
+/// A member's role. Always taken from its certificate, never from a message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -219,7 +219,7 @@ pub enum Role {
     Node(ClusterName),
 }
 
-/// Who somebody is: role, cluster and uuid, as read from a verified certificate.
+/// A member's role, cluster and uuid, as read from a verified certificate.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
 pub struct Identity {
     /// Role, with the cluster of a node.
@@ -238,7 +238,7 @@ impl Identity {
         }
     }
 
-    /// Whether this is a hub.
+    /// Returns `true` if this is a hub.
     #[must_use]
     pub fn is_hub(&self) -> bool {
         self.role == Role::Hub
@@ -255,14 +255,14 @@ impl fmt::Display for Identity {
     }
 }
 
-/// The unit that is placed: one copy of a service of an application.
+/// The unit of placement: one replica of a service of an application.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
 pub struct ReplicaId {
     /// The application's uid.
     pub app: AppUid,
     /// The service.
     pub service: ServiceName,
-    /// Number of the copy, from 0.
+    /// Replica index, from 0.
     pub index: u32,
 }
 

@@ -1,6 +1,6 @@
-//! What a journal's file holds, as bytes, without the file: what is written, and what is made of it after a crash.
+//! The byte format of a journal: encoding, and recovery after a crash.
 //!
-//! Apart from the file, so that simulated disks are judged by the same code as real ones.
+//! This module does no I/O, so that simulated disks are read by the same code as real ones.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -20,18 +20,18 @@ pub const HEADER_LEN: usize = 8 + 2 + WRITER_LEN;
 /// Longest batch, in bytes.
 const BATCH_LEN_MAX: usize = 16 << 20;
 
-/// Why a journal could not be opened, read or written.
+/// Failure to open, read or write a journal.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// The file system refused. After a failed write the journal takes no more records: what is on disk is unknown
-    /// until it is opened again.
+    /// An I/O error. After a failed write the journal accepts no more records, because the file's content is
+    /// unknown until it is reopened.
     #[error("journal {path}: cannot {action}: {source}")]
     Io {
         /// The file.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// What the system said.
+        /// The system's error.
         source: io::Error,
     },
     /// Not a journal, or of a version this one cannot read. The file was left untouched.
@@ -42,10 +42,10 @@ pub enum JournalError {
     Format {
         /// The file.
         path: PathBuf,
-        /// What its header says.
+        /// Description of the header that was found.
         found: String,
     },
-    /// A record does not check. The file was left untouched.
+    /// A record is corrupt. The file was left untouched.
     #[error(
         "journal {path}: corrupt at byte {at}: {detail}; it was left untouched. Restore the file, or move it away \
          to start a new life of this member without its promises"
@@ -53,9 +53,9 @@ pub enum JournalError {
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Where.
+        /// Byte offset of the corruption.
         at: u64,
-        /// What does not check.
+        /// Description of the corruption.
         detail: String,
     },
     /// A record is too long. Nothing was written.
@@ -63,7 +63,7 @@ pub enum JournalError {
     Record {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The encoding error.
         source: WireError,
     },
     /// An earlier write failed. Nothing was written.
@@ -74,7 +74,7 @@ pub enum JournalError {
     },
 }
 
-/// The beginning of a file; `writer` is noted in it.
+/// Returns the file header, which records `writer`.
 #[must_use]
 pub fn header(writer: &str) -> [u8; HEADER_LEN] {
     let mut bytes = [0_u8; HEADER_LEN];
@@ -106,8 +106,8 @@ pub fn batch<R: WireMessage>(records: &[R]) -> Result<Vec<u8>, WireError> {
     Ok(batch)
 }
 
-/// Whether a file is empty, or was torn while its header was written: it may have grown before its content reached the
-/// disk, and then ends in zeros.
+/// Returns `true` if the file is empty or its header is torn. A file may have grown before its content
+/// reached the disk, and then ends in zeros.
 fn was_never_written(bytes: &[u8]) -> bool {
     let known = bytes.len().min(8);
     let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
@@ -133,11 +133,11 @@ pub fn crc32(payload: &[u8]) -> u32 {
     crc32fast::hash(payload)
 }
 
-/// Reads a whole journal, whose last batch may be torn; returns the records and the length of what checks: 0 if nothing
-/// was ever written, so that not even the header is whole. `path` is named in errors.
+/// Reads a whole journal, whose last batch may be torn. Returns the records and the length of the valid part,
+/// which is 0 if not even the header is complete. `path` is used in errors.
 ///
 /// # Errors
-/// [`JournalError::Format`] and [`JournalError::Corrupt`]: what no crash leaves behind.
+/// [`JournalError::Format`] or [`JournalError::Corrupt`] for damage that a crash cannot cause.
 pub fn read<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), JournalError> {
     if was_never_written(bytes) {
         return Ok((Vec::new(), 0));
@@ -146,7 +146,7 @@ pub fn read<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), 
     read_batches(path, bytes)
 }
 
-/// Reads all batches; returns the records and the length of what checks.
+/// Reads all batches. Returns the records and the length of the valid part.
 fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), JournalError> {
     let mut records = Vec::new();
     let mut at = HEADER_LEN;
@@ -166,7 +166,8 @@ fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u6
         }
         let Some(payload) = body.get(..len) else { break };
         if crc32(payload) != word(4) {
-            // Torn: nothing follows, or zeros do, because the length itself is torn.
+            // The batch is torn if nothing follows it, or only zeros, which happens when the length itself is
+            // torn.
             if body[len..].iter().all(|byte| *byte == 0) {
                 break;
             }

@@ -1,8 +1,8 @@
-//! What crosses the wire in CODECO: ids, units, resources, the application model, control messages,
-//! the codec, identity, QUIC transport, and gossip.
+//! CODECO's protocols and shared types: ids, units, resources, the application model, control messages, the
+//! codec, identity, QUIC transport, and gossip.
 //!
-//! Two families of types live here and never mix. Types people see (manifest, HTTP API, command line) are in
-//! [`api`] and are serde types; types machines exchange are bincode types and only ever pass through [`wire`].
+//! The crate has two separate families of types. User-facing types (manifest, HTTP API, command line) are in
+//! [`api`] and use serde. Types that members exchange use bincode, and are only encoded through [`wire`].
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

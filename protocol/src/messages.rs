@@ -20,21 +20,21 @@ use crate::workload::{ChannelSpec, WorkloadSpec};
 
 pub use obstacles::{Obstacle, Shortage, watts};
 
-/// Most messages in one batch.
+/// Maximum number of messages in one batch.
 pub const BATCH_MAX: usize = 512;
 
-/// How far a held replica has come on its node.
+/// Phase of a replica in its node's ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum HeldPhase {
-    /// Resources are set aside for a while; nothing runs.
+    /// Resources are reserved for a limited time; nothing runs.
     Reserved,
-    /// Promised: runs, or will as soon as it may.
+    /// Committed: the copy runs, or will start as soon as it is allowed to.
     Committed,
     /// Asked to stop; resources are still taken.
     Stopping,
 }
 
-/// What the runtime says of a committed replica.
+/// Phase of a committed replica according to the runtime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Default)]
 pub enum RunPhase {
     /// Not started: waits for a lease, or for the runtime.
@@ -44,26 +44,26 @@ pub enum RunPhase {
     Starting,
     /// Running and ready.
     Ready,
-    /// Ended, and its restart policy leaves it so.
+    /// Exited, and its restart policy does not restart it.
     Finished,
     /// Cannot run; the runtime tries again or has given up.
     Failed,
-    /// Somebody else ends it there, and its node will not run it again: it is to go elsewhere.
+    /// Being terminated by a third party. The node will not run it again, so it must move elsewhere.
     Leaving,
 }
 
-/// When a node said something, against what else it said: letters overtake each other on their way.
+/// Orders a node's reports, because batches can be reordered in transit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct Told {
-    /// Life of the process; differs between any two.
+    /// Identifies the process's life; unique per run.
     pub life: u64,
-    /// Grows with everything it says.
+    /// Incremented with every report.
     pub number: u64,
 }
 
 impl Told {
-    /// Whether this was said before `other`. Lives have no order: the one heard last is taken for the present one, and
-    /// a letter of an earlier life is put right by the next.
+    /// Returns `true` if this report precedes `other`. Lives are not ordered: the most recently received one
+    /// counts as current, and the next report corrects a late one from an earlier life.
     #[must_use]
     pub fn is_before(self, other: Self) -> bool {
         self.life == other.life && self.number < other.number
@@ -73,55 +73,55 @@ impl Told {
 /// A replica a node holds, without its specification.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct HeldBrief {
-    /// Which replica.
+    /// The replica.
     pub replica: ReplicaId,
-    /// Under which token.
+    /// Its fencing token.
     pub token: Token,
-    /// How far it has come.
+    /// Phase in the ledger.
     pub phase: HeldPhase,
-    /// What the runtime says.
+    /// Phase according to the runtime.
     pub run: RunPhase,
 }
 
-/// A replica a node holds, with all a new lead needs to take it over.
+/// A replica that a node holds, with everything a new lead needs to take it over.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Held {
-    /// Which, under which token, how far.
+    /// Replica, token and phases.
     pub brief: HeldBrief,
-    /// What it runs.
+    /// The workload.
     pub spec: WorkloadSpec,
 }
 
-/// A node's word about itself, fresh at the time of sending.
+/// A node's report about itself, current at the time of sending.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct NodeFacts {
     /// Name within the cluster.
     pub name: NodeName,
-    /// Life of its journal.
+    /// Id of its journal.
     pub incarnation: Incarnation,
-    /// What it has.
+    /// Total resources.
     pub capacity: Resources,
-    /// What is neither promised nor used by others.
+    /// Resources that are neither reserved nor used by foreign pods.
     pub free: Resources,
     /// Labels, declared and discovered.
     pub labels: Vec<(String, String)>,
     /// Power when idle and at full load, where known.
     pub power: Option<(MilliWatts, MilliWatts)>,
-    /// Whether new replicas are kept away.
+    /// True if the node accepts no new replicas.
     pub cordoned: bool,
-    /// Measured round trips to other members; a member that is not listed is unknown, not near.
+    /// Measured round-trip times to other members. A missing member is unknown, not near.
     pub round_trips: Vec<(MemberId, Micros)>,
-    /// Whether what it holds is to move elsewhere. A node that is drained is cordoned too.
+    /// True if the node's replicas should move elsewhere. A draining node is also cordoned.
     pub draining: bool,
-    /// Where it is in the network, for round trips that were never measured.
+    /// Network coordinate, for estimating round trips that were never measured.
     pub coordinate: Option<Coordinate>,
-    /// What it declares about itself.
+    /// Declared properties.
     pub traits: NodeTraits,
-    /// What keeps away replicas that do not tolerate it.
+    /// Taints that repel replicas without a matching toleration.
     pub taints: Vec<Taint>,
 }
 
-/// Why a token is closed: the node does not run it and never will.
+/// The reason why a token is closed. The node does not run a closed token and never will.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum ClosedReason {
     /// Not enough of a resource; the text names it.
@@ -130,30 +130,30 @@ pub enum ClosedReason {
     Occupied,
     /// It was closed before.
     AlreadyClosed,
-    /// Meant for an earlier life of the node's journal.
+    /// The order was addressed to an earlier incarnation of the node's journal.
     OtherIncarnation,
     /// The reservation ran out before the commit.
     Expired,
-    /// Stopped as ordered; the runtime has proven it.
+    /// Stopped as ordered, and confirmed by the runtime.
     Stopped,
     /// The node refuses new work.
     Cordoned,
-    /// What runs containers there has refused or ended it for good; the text says why.
+    /// The container runtime has permanently refused or terminated it; the text gives the reason.
     Rejected(String),
 }
 
-/// What an application wants placed, for a bid.
+/// The requirements of one replica in a bid request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Demand {
-    /// Which replica.
+    /// The replica.
     pub replica: ReplicaId,
-    /// What it takes.
+    /// Requested resources.
     pub resources: Resources,
     /// Labels its node must have.
     pub node_selector: Vec<(String, String)>,
-    /// Further rules for its place.
+    /// Further placement rules.
     pub rules: PlaceRules,
-    /// Whether it may run once only.
+    /// True if at most one copy may run at a time.
     pub once: bool,
 }
 
@@ -173,7 +173,7 @@ pub enum Profile {
     Balanced,
 }
 
-/// What placement needs to know of the application around a replica.
+/// The application-level inputs for placing a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct AppContext {
     /// Uid.
@@ -182,193 +182,197 @@ pub struct AppContext {
     pub namespace: Namespace,
     /// Name.
     pub name: AppName,
-    /// Weights.
+    /// Profile that weights the score.
     pub profile: Profile,
     /// Traffic between its services.
     pub channels: Vec<ChannelSpec>,
-    /// What it demands of every place.
+    /// Application-wide placement requirements.
     pub demands: Demands,
 }
 
-/// What a lead may do with a copy that is older than the offer, or whose node is being drained.
+/// The lead's permission to replace a copy that is older than the offer, or whose node is draining.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Default)]
 pub enum Replace {
-    /// Nothing: it only says what it has.
+    /// Do not replace the copy; only report it.
     #[default]
     Keep,
-    /// Replace it, but stop a copy that serves only once another one is ready.
+    /// Replace the copy, but stop a serving copy only once its replacement is ready.
     Overlap,
-    /// Replace it; where there is no room for two, stop the old copy first.
+    /// Replace the copy; if there is no room for two, stop the old one first.
     StopFirst,
 }
 
-/// Whether the node of a copy is being drained, and where else the copy could go.
+/// The drain state of a copy's node, and the options for moving the copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Default)]
 pub enum Leaving {
-    /// It stays.
+    /// The node is not draining.
     #[default]
     No,
-    /// Another node of the cluster would take it.
+    /// The node is draining, and another node of the cluster can take the copy.
     Inside,
-    /// No other node of the cluster would.
+    /// The node is draining, and no other node of the cluster can take the copy.
     Away,
 }
 
-/// A refusal of a bid or an offer that begins so holds for all clusters. Text, so that homes of any version can show it.
+/// Prefix of a bid or offer refusal that applies to all clusters. It is a string so that homes of any version
+/// can display it.
 pub const NAME_TAKEN: &str = "this name is taken";
 
-/// The answer in a second line of a bid for a replica whose mandate the bidder has. Homes that do not know it read the first.
+/// The answer in an extra bid line for a replica whose mandate the bidder already holds. Older homes read
+/// only the first line.
 pub const HELD_HERE: &str = "it has a mandate for this replica";
 
-/// Most obstacles told in one bid.
+/// Maximum number of filter reasons in one bid.
 pub const OBSTACLES_MAX: usize = 512;
 
 /// A cluster's answer for one replica of a bid.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct BidLine {
-    /// Which replica.
+    /// The replica.
     pub replica: ReplicaId,
-    /// Weighted score of the node it would get (lower is better) and that node, or why none would do.
+    /// The best node with its weighted score (lower is better), or the reason why no node fits.
     pub answer: Result<(f64, NodeName), String>,
-    /// Where none would do, what stands against each node; at most [`OBSTACLES_MAX`] in a whole bid.
+    /// Filter reason per node, if no node fits; at most [`OBSTACLES_MAX`] in a whole bid.
     pub obstacles: Vec<(NodeName, Obstacle)>,
-    /// What the replica would draw on the node of the answer, where its power is known.
+    /// Estimated power draw of the replica on that node, if known.
     pub power: Option<MilliWatts>,
-    /// What it would cost there in an hour, in thousandths of the operator's unit of money, where that is known.
+    /// Hourly cost on that node, in thousandths of the operator's currency unit, if known.
     pub cost: Option<u64>,
 }
 
-/// One control message. Variants are append-only: who does not know one yet loses the letter that it comes in.
+/// One control message. Variants are append-only. A receiver that does not know a variant loses the whole
+/// batch that contains it.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum ControlMessage {
-    /// Node → lead: asks for a lease and says how things are.
+    /// Node → lead: requests a lease and reports the node's state.
     LeaseRequest {
-        /// Ties the answer to the time of asking.
+        /// Matches the answer to the time of the request.
         nonce: u64,
         /// Highest term this node has obeyed.
         term_seen: Term,
-        /// Life of the node's journal.
+        /// Id of the node's journal.
         incarnation: Incarnation,
-        /// The node itself; left out while they are what this lead has granted a lease on under this term.
+        /// The node's facts. Omitted if unchanged since this lead last granted a lease on them in this term.
         facts: Option<NodeFacts>,
-        /// What it holds.
+        /// Replicas that the node holds.
         held: Vec<HeldBrief>,
-        /// When it said so.
+        /// Order of this report among the node's reports.
         told: Told,
     },
-    /// Lead → node: a lease from the time of the request named.
+    /// Lead → node: grants a lease, counted from the time of the request.
     LeaseGrant {
-        /// The request.
+        /// Nonce of the request.
         nonce: u64,
         /// The lead's term.
         term: Term,
-        /// How long, counted by the node from its request.
+        /// Lease duration, counted by the node from its request.
         duration: Micros,
-        /// Tokens the lease does not cover: to be stopped and closed before it counts.
+        /// Tokens that the lease does not cover. The node must stop and close them before the lease takes
+        /// effect.
         revoke: Vec<(ReplicaId, Token)>,
     },
-    /// Lead → node: a new term; older orders are void.
+    /// Lead → node: announces a new term; orders from older terms are void.
     Fence {
         /// The new term.
         term: Term,
     },
-    /// Node → lead: obeys that term, and holds this.
+    /// Node → lead: acknowledges the term and reports the replicas it holds.
     Report {
-        /// The term obeyed.
+        /// The acknowledged term.
         term: Term,
-        /// The node itself.
+        /// The node's facts.
         facts: NodeFacts,
-        /// What it holds, with specifications.
+        /// Replicas that the node holds, with their specifications.
         held: Vec<Held>,
-        /// When it said so.
+        /// Order of this report among the node's reports.
         told: Told,
     },
-    /// Lead → node: set resources aside.
+    /// Lead → node: reserve resources for a replica.
     Reserve {
-        /// The life of the journal meant.
+        /// Incarnation of the addressed node's journal.
         incarnation: Incarnation,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The fencing token.
         token: Token,
-        /// What it takes.
+        /// Resources to reserve.
         resources: Resources,
-        /// How long to keep it; at most one lease.
+        /// Lifetime of the reservation; at most one lease.
         ttl: Micros,
     },
-    /// Node → lead: set aside.
+    /// Node → lead: the resources are reserved.
     Reserved {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The fencing token.
         token: Token,
     },
-    /// Lead → node: run it.
+    /// Lead → node: run the reserved replica.
     Commit {
-        /// The life of the journal meant.
+        /// Incarnation of the addressed node's journal.
         incarnation: Incarnation,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The fencing token.
         token: Token,
-        /// What to run.
+        /// The workload to run.
         spec: WorkloadSpec,
     },
-    /// Node → lead: promised, on disk.
+    /// Node → lead: the commit is journalled.
     Committed {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The fencing token.
         token: Token,
     },
-    /// Lead → node: stop it and never run it again.
+    /// Lead → node: stop this copy and never run its token again.
     Close {
         /// The term of the lead that orders it (the token may be an older lead's).
         term: Term,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Which token.
+        /// The token to close.
         token: Token,
     },
-    /// Node → lead: I do not run it and never will.
+    /// Node → lead: the node does not run this token and never will.
     Closed {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Which token.
+        /// The closed token.
         token: Token,
-        /// Why.
+        /// The reason.
         reason: ClosedReason,
-        /// What is free now.
+        /// The node's current free resources.
         free: Resources,
     },
-    /// Node → lead: your term is old. Proves nothing about any replica.
+    /// Node → lead: the lead's term is out of date. Proves nothing about any replica.
     Stale {
         /// The highest term known.
         highest: Term,
     },
-    /// Node → lead: how a committed replica fares.
+    /// Node → lead: the status of a committed replica.
     Status {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The fencing token.
         token: Token,
-        /// What the runtime says.
+        /// Phase according to the runtime.
         run: RunPhase,
-        /// When the node said so.
+        /// Order of this report among the node's reports.
         told: Told,
     },
-    /// Home → lead: what would it cost you to run these?
+    /// Home → lead: requests a bid for running these replicas.
     BidRequest {
-        /// Ties the answer to the question.
+        /// Matches the bid to this request.
         request: u64,
         /// The application.
         context: AppContext,
         /// The replicas.
         demands: Vec<Demand>,
     },
-    /// Lead → home: this.
+    /// Lead → home: the answer to a `BidRequest`.
     Bid {
-        /// The question.
+        /// Id of the request.
         request: u64,
         /// The lead's term.
         term: Term,
@@ -385,45 +389,46 @@ pub enum ControlMessage {
         epoch: Epoch,
         /// The mandate.
         mandate: MandateId,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// What to run.
+        /// The workload to run.
         spec: WorkloadSpec,
         /// Labels its node must have.
         node_selector: Vec<(String, String)>,
         /// The application.
         context: AppContext,
-        /// What the lead may do with the copy it has.
+        /// Permission to replace the copy that the lead already has.
         replace: Replace,
-        /// The copy meant by that, as the home last heard of it; about another one nothing is said.
+        /// The copy that `replace` refers to, as last reported to the home. It does not apply to any other
+        /// copy.
         replaces: Option<Token>,
-        /// Further rules for its place.
+        /// Further placement rules.
         rules: PlaceRules,
     },
-    /// Lead → home: a node has promised it.
+    /// Lead → home: a node has committed the replica.
     Accepted {
         /// The lead's term.
         term: Term,
         /// The mandate.
         mandate: MandateId,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Generation of the specification that was promised.
+        /// Generation of the committed specification.
         generation: u64,
-        /// Where.
+        /// The node.
         node: NodeName,
-        /// Under which token.
+        /// The fencing token.
         token: Token,
-        /// What the node says of it.
+        /// Phase reported by the node.
         run: RunPhase,
-        /// Whether its node is being drained.
+        /// Drain state of the node.
         leaving: Leaving,
-        /// Grows with everything that the lead of this term says: letters overtake each other.
+        /// Sequence number within this lead's term, because batches can be reordered.
         number: u64,
-        /// What is reserved for it on the cluster's uplink.
+        /// Bandwidth reserved for the replica on the cluster's uplink.
         uplink: BitsPerSecond,
     },
-    /// Lead → home: every attempt is closed, the mandate is yours again.
+    /// Lead → home: every attempt is closed, and the mandate returns to the home.
     Declined {
         /// The lead's term.
         term: Term,
@@ -431,9 +436,9 @@ pub enum ControlMessage {
         epoch: Epoch,
         /// The mandate.
         mandate: MandateId,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Why.
+        /// The reason.
         reason: String,
     },
     /// Home → lead: give the mandate back.
@@ -442,10 +447,10 @@ pub enum ControlMessage {
         epoch: Epoch,
         /// The mandate.
         mandate: MandateId,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
     },
-    /// Lead → home: stopped everywhere, the mandate is yours again.
+    /// Lead → home: the replica is stopped everywhere, and the mandate returns to the home.
     Returned {
         /// The lead's term.
         term: Term,
@@ -453,10 +458,10 @@ pub enum ControlMessage {
         epoch: Epoch,
         /// The mandate.
         mandate: MandateId,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
     },
-    /// Lead → home: that offer is for another lead; this is the term now.
+    /// Lead → home: the offer was addressed to another term; reports the current one.
     LeadIs {
         /// The lead's term.
         term: Term,
@@ -465,70 +470,72 @@ pub enum ControlMessage {
     },
     /// Between the members of a cluster that elect its lead.
     Election(ElectionMessage),
-    /// Home → any member: keep a copy of an application.
+    /// Home → any member: store a backup of an application.
     Keep {
-        /// Which.
+        /// The application.
         app: AppUid,
-        /// The home's right.
+        /// The home's epoch.
         epoch: Epoch,
-        /// Grows with every change; an older one changes nothing.
+        /// Incremented on every change; older revisions are ignored.
         revision: u64,
-        /// The records that stand for it, opaque here.
+        /// The application's records, opaque here.
         records: Opaque,
     },
-    /// That member → home: this is on my disk.
+    /// Keeper → home: the backup is persisted.
     Kept {
-        /// Which.
+        /// The application.
         app: AppUid,
-        /// The home's right.
+        /// The home's epoch.
         epoch: Epoch,
-        /// The newest there.
+        /// The newest revision stored.
         revision: u64,
     },
-    /// Lead → home: are you there? Asked for replicas that name how long their home may be silent.
+    /// Lead → home: checks that the home is reachable. Sent for replicas that set `lostAfter`.
     Watch {
-        /// Ties the answer to the time of asking.
+        /// Matches the answer to the time of the request.
         nonce: u64,
         /// The lead's term.
         term: Term,
-        /// How long something may run on after the lead's own count has ended: its nodes' leases.
+        /// Time for which copies may keep running after the lead's own timeout: its nodes' lease duration.
         allowance: Micros,
     },
-    /// Home → lead: yes; these mandates of yours have been given to others.
+    /// Home → lead: the answer to a `Watch`, with the cluster's mandates that were reassigned.
     Watched {
-        /// The question.
+        /// Nonce of the request.
         nonce: u64,
-        /// The term it was asked under.
+        /// Term of the request.
         term: Term,
-        /// Mandates of that cluster that are void, each until it has come back.
+        /// The cluster's void mandates. Each is repeated until the cluster has returned it.
         lost: Vec<(ReplicaId, MandateId)>,
     },
-    /// Home → that member: the application is gone, and so may the copy be.
+    /// Home → keeper: the application is deleted, so the backup can be dropped.
     Drop {
-        /// Which.
+        /// The application.
         app: AppUid,
-        /// The home's right.
+        /// The home's epoch.
         epoch: Epoch,
     },
-    /// Node → lead: it has ended as ordered, and has left this for its next copy. `Closed` follows once you have it.
+    /// Node → lead: the copy stopped as ordered and left a checkpoint. `Closed` follows once the lead
+    /// acknowledges it.
     Left {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The fencing token.
         token: Token,
-        /// What it has left.
+        /// The checkpoint reference.
         reference: Reference,
     },
-    /// Lead → node: I have what it has left, for good. Otherwise as `Close`.
+    /// Lead → node: the checkpoint is persisted. Otherwise the same as `Close`.
     Taken {
         /// The term of the lead.
         term: Term,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Which token.
+        /// The token to close.
         token: Token,
     },
-    /// Lead → home: as `Returned`, or as `Declined` if it says why, and this is for its next copy.
+    /// Lead → home: like `Returned`, or like `Declined` if `declined` is set, with a checkpoint for the next
+    /// copy.
     HandedBack {
         /// The lead's term.
         term: Term,
@@ -536,53 +543,53 @@ pub enum ControlMessage {
         epoch: Epoch,
         /// The mandate.
         mandate: MandateId,
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Why it was declined.
+        /// The reason, if the mandate was declined.
         declined: Option<String>,
-        /// What a copy of it has left.
+        /// The checkpoint that a copy left.
         checkpoint: Checkpoint,
     },
-    /// Lead → home: this cluster has a mandate of yours that you do not ask about.
+    /// Lead → home: this cluster holds a mandate that the home has not asked about.
     Holds {
         /// The lead's term.
         term: Term,
-        /// The right of the home that the lead obeys about it.
+        /// The home epoch that the lead follows for this application.
         epoch: Epoch,
         /// The mandate.
         mandate: MandateId,
         /// The replica.
         replica: ReplicaId,
     },
-    /// Home → keeper: my journal may be older than your copy.
+    /// Home → keeper: requests the backup, because the home's journal may be older.
     AskCopy {
         /// The application.
         app: AppUid,
     },
-    /// Keeper → home: the answer.
+    /// Keeper → home: the answer to `AskCopy`.
     CopyIs {
         /// The application.
         app: AppUid,
-        /// The keeper's knowledge of it.
+        /// The state of the keeper's backup.
         answer: CopyAnswer,
     },
-    /// Hub → lead: by an operator's word I speak for this application.
+    /// Hub → lead: an operator has made this hub the application's home.
     TakeOver {
         /// The application.
         app: AppUid,
-        /// The hub's right.
+        /// The hub's epoch.
         epoch: Epoch,
     },
 }
 
-/// A keeper's knowledge of an application.
+/// The state of a keeper's backup of an application.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum CopyAnswer {
-    /// It keeps no copy for the home that asks.
+    /// The keeper has no backup for the requesting home.
     Unknown,
-    /// The records that it was given last.
+    /// The most recently stored records.
     Kept(Opaque),
-    /// The home of that epoch has had the copy dropped.
+    /// The home of that epoch had the backup dropped.
     Deleted(Epoch),
 }
 
@@ -593,7 +600,7 @@ pub struct ControlBatch {
     pub messages: Vec<ControlMessage>,
 }
 
-/// Which actor of a process a message is for.
+/// The actor within a process that handles a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Addressee {
     /// The node's ledger.
@@ -605,7 +612,8 @@ pub enum Addressee {
 }
 
 impl ControlMessage {
-    /// Members of the version before cannot read it, so it shares no letter with messages that they can.
+    /// Returns `true` if the previous release cannot decode this message. It must not share a batch with
+    /// messages that that release can decode.
     #[must_use]
     pub fn is_recent(&self) -> bool {
         matches!(
@@ -614,7 +622,7 @@ impl ControlMessage {
         )
     }
 
-    /// It passes between a home and a keeper, which may be any member.
+    /// Returns `true` for messages between a home and a keeper, which may be any member.
     #[must_use]
     pub fn is_about_a_copy(&self) -> bool {
         use ControlMessage as M;
@@ -624,7 +632,7 @@ impl ControlMessage {
         )
     }
 
-    /// Which actor it is for.
+    /// Returns the actor that handles this message.
     #[must_use]
     pub fn addressee(&self) -> Addressee {
         use ControlMessage as M;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// What the transport has counted on the path of a connection, since its beginning.
+/// Path statistics of a connection since it was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PathSample {
-    /// Which connection: the counts of another one begin anew.
+    /// Id of the connection. A new connection starts its counters from zero.
     pub connection: usize,
     /// Smoothed round trip (RFC 9002 §5.3).
     pub smoothed: Duration,

@@ -1,4 +1,4 @@
-//! Resource vectors: what a node has, what a replica takes.
+//! Resource vectors, for node capacities and replica requests.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,17 +9,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::units::{Bytes, MilliCpu};
 
-/// Most extended resources (`vendor.example/device`) one vector may name.
+/// Maximum number of extended resources (`vendor.example/device`) in one vector.
 pub const EXTENDED_MAX: usize = 16;
 
-/// How many replicas a node takes, whatever they ask for: an extended resource of nodes that limit that (the pods of a
-/// kubelet). Each replica is one; none asks for it.
+/// Extended resource for nodes that limit their number of replicas, like a kubelet's pod limit. Each replica
+/// implicitly uses one.
 pub const PODS: &str = "pods";
 
-/// An amount of each resource. Missing extended resources count as zero of them.
+/// An amount of each resource. A missing extended resource counts as zero.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Encode, Decode, Serialize, Deserialize, JsonSchema)]
 pub struct Resources {
-    /// Processor time in thousandths of a core.
+    /// CPU in millicores.
     pub cpu: MilliCpu,
     /// Memory in bytes.
     pub memory: Bytes,
@@ -29,19 +29,19 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// Processor and memory only.
+    /// Creates a vector with only CPU and memory.
     #[must_use]
     pub fn new(cpu: MilliCpu, memory: Bytes) -> Self {
         Self { cpu, memory, extended: BTreeMap::new() }
     }
 
-    /// Whether every amount is at most that of `other`.
+    /// Returns `true` if every amount is at most that of `other`.
     #[must_use]
     pub fn fits_in(&self, other: &Resources) -> bool {
         self.shortage_in(other).is_none()
     }
 
-    /// The first resource of which `free` has too little, with wanted and free amounts, for people.
+    /// Describes the first resource that `free` lacks, with the requested and free amounts.
     #[must_use]
     pub fn shortage_in(&self, free: &Resources) -> Option<String> {
         if self.cpu > free.cpu {
@@ -56,7 +56,7 @@ impl Resources {
         })
     }
 
-    /// The same, and one of [`PODS`] if `capacity` counts them.
+    /// Returns these requests, plus one of [`PODS`] if `capacity` limits pods.
     #[must_use]
     pub fn as_replica_of(&self, capacity: &Resources) -> Resources {
         let mut all = self.clone();
@@ -66,7 +66,7 @@ impl Resources {
         all
     }
 
-    /// The larger of both amounts of each resource.
+    /// Returns the maximum of each resource.
     #[must_use]
     pub fn most(&self, other: &Resources) -> Resources {
         let mut most = self.clone();
@@ -91,7 +91,7 @@ impl Resources {
         sum
     }
 
-    /// The difference; what would go below zero is zero.
+    /// Returns the difference, saturating at zero.
     #[must_use]
     pub fn minus(&self, other: &Resources) -> Resources {
         let mut rest = self.clone();
@@ -106,9 +106,12 @@ impl Resources {
     }
 }
 
-/// What a node sets aside for a pod, by Kubernetes' rule: what its containers and sidecars request together, or what the
-/// greediest of its init containers does beside the sidecars before it, whichever is more; and its overhead. `first` are
-/// the init containers in their order, with whether they are sidecars (`restartPolicy: Always`).
+/// Returns a pod's effective requests by Kubernetes' rule: the overhead plus the larger of two amounts. One
+/// is the sum of all containers and sidecars; the other is the largest init container together with the
+/// sidecars started before it.
+///
+/// `init_containers` lists the init containers in order, each with a flag that is true for sidecars
+/// (`restartPolicy: Always`).
 #[must_use]
 pub fn of_pod(
     containers: impl IntoIterator<Item = Resources>,

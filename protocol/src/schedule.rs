@@ -1,5 +1,6 @@
-//! Times at which a job runs: the five fields of crontab(5) in UTC, its `@daily` and the like, and `@every SPAN`. These are
-//! the forms of a CronJob (kubernetes.io/docs/concepts/workloads/controllers/cron-jobs, «Schedule syntax»).
+//! Job schedules: the five fields of crontab(5) in UTC, shortcuts such as `@daily`, and `@every SPAN`. These
+//! are the forms that a CronJob accepts (kubernetes.io/docs/concepts/workloads/controllers/cron-jobs,
+//! «Schedule syntax»).
 
 use std::str::FromStr;
 
@@ -10,23 +11,23 @@ use crate::units::{Micros, WallTime};
 
 const MINUTE_MS: u64 = 60_000;
 const DAY_MINUTES: u64 = 24 * 60;
-/// Days looked through for the next time: a 29th of February may be eight years away.
+/// Number of days searched for the next run: the next 29 February may be eight years away.
 const DAYS_MAX: u64 = 9 * 366;
 const TEXT_MAX: usize = 256;
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// See the module.
+/// The parsed schedule of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Schedule {
-    /// At every multiple of so many milliseconds since 1970.
+    /// At every multiple of this many milliseconds since 1970.
     Every(u64),
-    /// At the minutes that all fields name.
+    /// At every minute that matches the five cron fields.
     Calendar(Calendar),
 }
 
-/// The five fields, a bit for each value.
+/// The five cron fields, each as a bit set of its values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Calendar {
     minutes: u64,
@@ -34,7 +35,7 @@ pub struct Calendar {
     days: u64,
     months: u64,
     weekdays: u64,
-    /// Both day fields are restricted: then either will do, as crontab(5) says.
+    /// True if both day fields are restricted. A day then matches if either does, as in crontab(5).
     either_day: bool,
 }
 
@@ -84,7 +85,7 @@ impl FromStr for Schedule {
     }
 }
 
-/// The values of a field such as `1,10-20/5`. `names` stand for the values from `least` on.
+/// Parses a field such as `1,10-20/5` into a bit set. `names` are aliases for the values starting at `least`.
 fn bits(what: &str, field: &str, (least, most): (usize, usize), names: &[&str]) -> Result<u64, String> {
     let value = |word: &str| {
         let named = names.iter().position(|name| *name == word).map(|at| at + least);
@@ -105,7 +106,7 @@ fn bits(what: &str, field: &str, (least, most): (usize, usize), names: &[&str]) 
 }
 
 impl Schedule {
-    /// Its first time after `at`.
+    /// Returns the first scheduled time after `at`.
     #[must_use]
     pub fn next_after(&self, at: WallTime) -> Option<WallTime> {
         let calendar = match self {
@@ -128,7 +129,7 @@ fn has(bits: u64, value: impl Into<u64>) -> bool {
 }
 
 impl Calendar {
-    /// `day` counts from 1970.
+    /// Returns `true` if the schedule includes `day`, counted in days since 1970.
     fn has_day(&self, day: u64) -> bool {
         let seconds = i64::try_from(day * DAY_MINUTES * 60).unwrap_or(i64::MAX);
         let Ok(date) = OffsetDateTime::from_unix_timestamp(seconds) else { return false };

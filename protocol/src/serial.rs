@@ -10,11 +10,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Serial(pub u128);
 
-/// Why a text is no serial number.
+/// Error from parsing a serial number.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{found:?} is no serial number: expected 32 hexadecimal digits, as `codeco get certs` shows them")]
 pub struct SerialError {
-    /// What was found, cut to 80 characters.
+    /// The input, truncated to 80 characters.
     pub found: String,
 }
 

@@ -1,5 +1,5 @@
-//! Settings of a service that travel as variables of its first container: so members of every version store them and hand them
-//! on. And the variables that a home adds for the place of a replica and for its channels.
+//! Service settings stored as environment variables of the first container, so that members of every version
+//! preserve and forward them. Also the variables that a home adds for a replica's location and channels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +15,10 @@ pub(crate) const EACH: &str = "CODECO_EACH";
 pub(crate) const MIN_READY: &str = "CODECO_MIN_READY_US";
 pub(crate) const SCHEDULE: &str = "CODECO_SCHEDULE";
 pub(crate) const VALUES: &str = "CODECO_VALUES";
-/// Variable with the services of its own application that a service has channels to, between commas.
+/// Variable with the comma-separated services of the same application that this service has channels to.
 pub const ENV_PEERS: &str = "CODECO_PEERS";
 
-/// Variables by place: `CLUSTER` or `CLUSTER/NODE`.
+/// Variables per location, keyed by `CLUSTER` or `CLUSTER/NODE`.
 pub type Values = BTreeMap<String, BTreeMap<String, String>>;
 
 impl WorkloadSpec {
@@ -33,7 +33,7 @@ impl WorkloadSpec {
         }
     }
 
-    /// The kind of place that gets one replica each.
+    /// Returns the `each` setting: one replica per node or per cluster.
     #[must_use]
     pub fn each(&self) -> Option<Each> {
         match self.setting(EACH)? {
@@ -43,13 +43,14 @@ impl WorkloadSpec {
         }
     }
 
-    /// The times at which it runs.
+    /// Returns the job's schedule, if it has one.
     #[must_use]
     pub fn schedule(&self) -> Option<Schedule> {
         self.setting(SCHEDULE)?.parse().ok()
     }
 
-    /// The time that a copy must have run well to count as ready. `default` holds where a container has no probe to say so.
+    /// Returns the time for which a copy must be healthy to count as ready. If unset, it is `default`, or
+    /// zero if every container has a readiness or startup probe.
     #[must_use]
     pub fn min_ready(&self, default: Micros) -> Micros {
         if let Some(span) = self.setting(MIN_READY).and_then(|text| text.parse().ok()) {
@@ -62,15 +63,15 @@ impl WorkloadSpec {
         if !pod.is_null() && items(&pod, "containers").all(is_probed) { Micros::ZERO } else { default }
     }
 
-    /// Ports of its node that no other copy can have, such as `8080/TCP`.
+    /// Returns the host ports that a copy uses exclusively, such as `8080/TCP`.
     #[must_use]
     pub fn host_ports(&self) -> BTreeSet<String> {
-        // Most pod specs need not be read.
+        // Avoid parsing the pod spec in the common case.
         if !self.pod_spec_json.contains("\"hostPort\"") && !self.pod_spec_json.contains("\"hostNetwork\"") {
             return BTreeSet::new();
         }
         let pod: Value = serde_json::from_str(&self.pod_spec_json).unwrap_or_default();
-        // core/v1 `ContainerPort.hostPort`: in the host's network it is the container's port.
+        // With `hostNetwork`, the host port equals the container port (core/v1 `ContainerPort.hostPort`).
         let field = if pod["hostNetwork"] == true { "containerPort" } else { "hostPort" };
         let ports = items(&pod, "containers").flat_map(|(_, container)| items(container, "ports"));
         let named = |(_, port): (usize, &Value)| {
@@ -85,7 +86,7 @@ impl WorkloadSpec {
         self.setting(ENV_PEERS).into_iter().flat_map(|names| names.split(','))
     }
 
-    /// Takes the values of one place, and drops those of all others.
+    /// Sets the variables for one location, and drops those of all others.
     pub fn choose_values(&mut self, cluster: &str, node: Option<&str>) {
         let Some(text) = self.setting(VALUES) else { return };
         let mut all: Values = serde_json::from_str(text).unwrap_or_default();
@@ -95,8 +96,9 @@ impl WorkloadSpec {
         self.put_variables(&chosen, true);
     }
 
-    /// Names the receivers of the channels of `service`, as Kubernetes names services in variables
-    /// (kubernetes.io/docs/concepts/services-networking/service, «Environment variables»). The manifest's own variables win.
+    /// Adds host and port variables for the receivers of `service`'s channels, named as in Kubernetes
+    /// (kubernetes.io/docs/concepts/services-networking/service, «Environment variables»). The manifest's own
+    /// variables take precedence.
     pub fn name_receivers(&mut self, service: &ServiceName, channels: &[ChannelSpec]) {
         let (mut variables, mut peers) = (BTreeMap::new(), BTreeSet::new());
         for channel in channels.iter().filter(|channel| channel.from == *service) {
@@ -111,7 +113,7 @@ impl WorkloadSpec {
         self.put_variables(&variables, false);
     }
 
-    /// New variables come first, so that those of the manifest can be made of them.
+    /// Inserts new variables first, so that the manifest's variables can refer to them.
     fn put_variables(&mut self, variables: &BTreeMap<String, String>, replace: bool) {
         if variables.is_empty() {
             return;

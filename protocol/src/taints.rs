@@ -1,22 +1,22 @@
-//! Taints of nodes, and what tolerates them: Kubernetes' words with Kubernetes' meaning. A node that `kubectl cordon` has
-//! marked bears [`UNSCHEDULABLE`].
+//! Node taints and tolerations, with Kubernetes' semantics. A node marked by `kubectl cordon` has the taint
+//! [`UNSCHEDULABLE`].
 
 use std::fmt;
 
 use bincode::{Decode, Encode};
 use serde_json::Value;
 
-/// Key of the taint that a cordoned node bears.
+/// Key of the taint on a cordoned node.
 pub const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
-/// Most taints that a node tells, and most tolerations that are read of a pod spec.
+/// Maximum number of taints that a node reports, and of tolerations read from a pod spec.
 pub const TAINTS_MAX: usize = 64;
 
-/// What a taint does to pods that do not tolerate it. `PreferNoSchedule` is only a wish, and is left out.
+/// Effect of a taint on pods that do not tolerate it. `PreferNoSchedule` is only a preference and is omitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum TaintEffect {
-    /// No new ones.
+    /// No new pods are scheduled.
     NoSchedule,
-    /// No new ones, and those that are there must go.
+    /// No new pods are scheduled, and running pods are evicted.
     NoExecute,
 }
 
@@ -27,7 +27,7 @@ pub struct Taint {
     pub key: String,
     /// Its value; may be empty.
     pub value: String,
-    /// What it does.
+    /// Its effect.
     pub effect: TaintEffect,
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for Taint {
     }
 }
 
-/// What a pod says that it can live with.
+/// A pod's toleration of matching taints.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Toleration {
     /// The key; `None` is any.
@@ -50,7 +50,7 @@ pub struct Toleration {
 }
 
 impl Toleration {
-    /// Whether it is about `taint`. For how long it is tolerated (`tolerationSeconds`) does not count.
+    /// Returns `true` if this toleration matches `taint`. `tolerationSeconds` is ignored.
     #[must_use]
     pub fn tolerates(&self, taint: &Taint) -> bool {
         self.key.as_ref().is_none_or(|key| *key == taint.key)
@@ -64,7 +64,7 @@ impl Toleration {
         let value = match text("operator") {
             Some("Exists") => None,
             None | Some("Equal") => Some(text("value").unwrap_or_default().to_owned()),
-            // What is not known tolerates nothing.
+            // An unknown operator tolerates nothing.
             Some(_) => return None,
         };
         if key.is_none() && value.is_some() {
@@ -80,10 +80,10 @@ impl Toleration {
     }
 }
 
-/// What a pod spec in JSON tolerates.
+/// Returns the tolerations of a pod spec in JSON.
 #[must_use]
 pub fn tolerations_of(pod_spec_json: &str) -> Vec<Toleration> {
-    // Few say anything about it, and this is asked often.
+    // Avoid parsing: few pod specs have tolerations, and this is called often.
     if !pod_spec_json.contains("\"tolerations\"") {
         return Vec::new();
     }
@@ -92,7 +92,7 @@ pub fn tolerations_of(pod_spec_json: &str) -> Vec<Toleration> {
     list.take(TAINTS_MAX).filter_map(Toleration::read).collect()
 }
 
-/// The first taint that nothing of `tolerations` is about.
+/// Returns the first taint that none of `tolerations` matches.
 #[must_use]
 pub fn untolerated<'a>(taints: &'a [Taint], tolerations: &[Toleration]) -> Option<&'a Taint> {
     taints.iter().find(|taint| !tolerations.iter().any(|toleration| toleration.tolerates(taint)))

@@ -1,22 +1,22 @@
-//! Text files as editors, shells and spreadsheets save them.
+//! Decoding of text files in the formats that editors, shells and spreadsheets produce.
 
 use std::io::{self, Read};
 use std::path::Path;
 
-/// Bytes that are neither UTF-8 nor UTF-16.
+/// Error for bytes that are neither UTF-8 nor UTF-16.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
-    /// An encoding of one byte a character, most likely. Which one cannot be told.
+    /// Probably a single-byte encoding, which cannot be identified.
     #[error(
         "line {line} is not UTF-8 (byte {byte:#04X}, as in Latin-1 or Windows-1252); save the file as UTF-8"
     )]
     NotUtf8 {
-        /// Counted from 1.
+        /// Line number, from 1.
         line: usize,
         /// The first wrong byte.
         byte: u8,
     },
-    /// UTF-16 by its beginning.
+    /// The text starts as UTF-16 but is not valid UTF-16.
     #[error("it begins as UTF-16 and does not go on so; save the file as UTF-8")]
     NotUtf16,
 }
@@ -26,7 +26,8 @@ pub enum EncodingError {
 /// # Errors
 /// [`EncodingError`].
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
-    // Without a mark the zero byte of a first ASCII character tells the order (YAML 1.2.2, 5.2).
+    // Without a byte-order mark, the zero byte of a leading ASCII character gives the byte order (YAML 1.2.2,
+    // 5.2).
     let text = match bytes {
         [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf_16(bytes, u16::from_le_bytes)?,
         [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf_16(bytes, u16::from_be_bytes)?,
@@ -70,7 +71,7 @@ pub fn read(from: impl Read, bytes_max: usize) -> io::Result<String> {
     decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// The same of a file.
+/// Like `read`, for a file.
 ///
 /// # Errors
 /// As [`read`].
@@ -78,8 +79,8 @@ pub fn read_file(path: &Path, bytes_max: usize) -> io::Result<String> {
     read(std::fs::File::open(path)?, bytes_max)
 }
 
-/// The cells of a line of a table, without quotes and blanks. Spreadsheets that write decimal commas separate by semicolons or
-/// tabs, so these go first.
+/// Splits a table row into cells, trimming quotes and whitespace. Semicolons and tabs take precedence over
+/// commas as separators, because spreadsheets with decimal commas use them.
 #[must_use]
 pub fn cells(line: &str) -> Vec<&str> {
     let mut quoted = false;
@@ -92,7 +93,7 @@ pub fn cells(line: &str) -> Vec<&str> {
     cells.collect()
 }
 
-/// A finite number with a decimal point or a decimal comma.
+/// Parses a finite number with a decimal point or a decimal comma.
 #[must_use]
 pub fn decimal(cell: &str) -> Option<f64> {
     cell.replacen(',', ".", 1).parse().ok().filter(|number: &f64| number.is_finite())

@@ -1,7 +1,8 @@
-//! The numbers that say who may decide: epoch, mandate, term, attempt, and the token made of them.
+//! Fencing tokens and their parts: epoch, mandate, term and attempt.
 //!
-//! An order is obeyed only while its token is the newest one known. Numbers grow whenever the right to decide
-//! moves; owners break ties, so two deciders never hold equal numbers. See ARCHITECTURE.md, «Placement».
+//! An order is obeyed only while its token is the newest known. The numbers increase whenever the right to
+//! decide moves. Owner ids break ties, so two deciders never hold equal values. See ARCHITECTURE.md,
+//! «Placement».
 
 use std::fmt;
 
@@ -11,10 +12,11 @@ use serde::{Deserialize, Serialize};
 use crate::ids::MemberId;
 use crate::units::WallTime;
 
-/// Numbers that must be above those which a lost or restored disk has forgotten count from here: 1 January 2026.
+/// Zero point (1 January 2026) of clock-based numbers, which must exceed any number forgotten by a lost or
+/// restored disk.
 pub const ORIGIN: WallTime = WallTime(1_767_225_600_000);
 
-/// The right to speak for an application: grows when its home moves.
+/// A home's ownership of an application. Increases when the application moves to another home.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize, Default,
 )]
@@ -26,38 +28,43 @@ pub struct Epoch {
 }
 
 impl Epoch {
-    /// The first epoch of an application: above those of earlier applications of its name, as far as clocks agree.
+    /// Returns the first epoch of an application. It exceeds those of earlier applications with the same
+    /// name, provided that clocks agree.
     #[must_use]
     pub fn first(created: WallTime, owner: MemberId) -> Self {
         Self { number: created.0.saturating_sub(ORIGIN.0).max(1), owner }
     }
 
-    /// Its number began with a clock's, not with 1: no application is adopted so often.
+    /// Returns `true` if the number was seeded from a clock instead of starting at 1. No application is
+    /// adopted a million times.
     #[must_use]
     pub fn is_dated(self) -> bool {
         self.number > 1_000_000
     }
 }
 
-/// The right to decide inside a cluster: grows with every lead that takes office.
+/// A lead's right to decide within a cluster. Increases with every new leadership.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize, Default,
 )]
 pub struct Term {
     /// Compared first; 0 means «none yet».
     pub number: u64,
-    /// The lead that holds it; breaks ties between those who stand. A voter votes for one of each number.
+    /// The lead that holds the term; breaks ties between candidates. A voter votes only once per number.
     pub owner: MemberId,
 }
 
 impl Term {
-    /// The highest number that a voter votes for and a node obeys: one above it is none that anybody got by counting.
+    /// The highest term number that a voter votes for or a node obeys. Counting cannot legitimately reach a
+    /// higher one.
     pub const NUMBER_MAX: u64 = 1 << 62;
-    /// The highest number above which a lead rises because somebody merely says it, so that there is always room for a
-    /// lead that was elected. Whoever has obeyed a higher one is given no lease: better one node without than all.
+    /// The highest term number that a lead will exceed merely because a peer reports it. This leaves headroom
+    /// for elected leads. A node that has obeyed a higher term gets no lease, which is better than losing the
+    /// whole cluster.
     pub const HEARSAY_MAX: u64 = 1 << 61;
 
-    /// A number above the terms that were begun before `now`, as long as elections take more than a second on average.
+    /// Returns a number above all terms begun before `now`, provided that elections average less than one per
+    /// second.
     #[must_use]
     pub fn number_at(now: WallTime) -> u64 {
         now.0.saturating_sub(ORIGIN.0) / 1_000
@@ -69,32 +76,33 @@ impl Term {
         Term { number: self.number.saturating_add(1), owner }
     }
 
-    /// Whether a lead could have come to it; see [`Term::NUMBER_MAX`].
+    /// Returns `true` if a lead could have reached this term; see [`Term::NUMBER_MAX`].
     #[must_use]
     pub fn is_possible(self) -> bool {
         self.number <= Self::NUMBER_MAX
     }
 
-    /// Whether it is believed of somebody who merely says it; see [`Term::HEARSAY_MAX`].
+    /// Returns `true` if this term is accepted on a peer's report alone; see [`Term::HEARSAY_MAX`].
     #[must_use]
     pub fn is_believed(self) -> bool {
         self.number <= Self::HEARSAY_MAX
     }
 }
 
-/// The exclusive right of one cluster to run a replica. Counted by the home, never reused for that replica.
+/// The exclusive right of one cluster to run a replica. Numbered by the home, and never reused for that
+/// replica.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize, Default,
 )]
 pub struct MandateId(pub u64);
 
-/// One try of a lead to place a replica on one incarnation of one node. Never reused within a term.
+/// One attempt of a lead to place a replica on one incarnation of one node. Never reused within a term.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize, Default,
 )]
 pub struct Attempt(pub u64);
 
-/// What makes an order comparable with every other order about the same replica: compared left to right.
+/// A fencing token. It totally orders all orders about one replica; fields are compared left to right.
 ///
 /// Workloads receive it as their fencing token (`CODECO_FENCING_TOKEN`), in the form of [`fmt::Display`].
 #[derive(
@@ -124,7 +132,8 @@ impl fmt::Display for Term {
 }
 
 impl fmt::Display for Token {
-    /// `epoch.mandate.term.attempt`, without owners: no two leads of a cluster come to terms of the same number.
+    /// Formats as `epoch.mandate.term.attempt`. Owners are omitted, because no two leads of a cluster share a
+    /// term number.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}.{}.{}", self.epoch.number, self.mandate.0, self.term.number, self.attempt.0)
     }

@@ -20,7 +20,7 @@ macro_rules! amount {
         pub struct $name(pub u64);
 
         impl $name {
-            /// Nothing of it.
+            /// The zero amount.
             pub const ZERO: Self = Self(0);
 
             /// The difference, or `None` if `other` is larger.
@@ -35,7 +35,7 @@ macro_rules! amount {
                 Self(self.0.saturating_sub(other.0))
             }
 
-            /// The sum; sticks at the largest number instead of wrapping.
+            /// The sum, saturating at the maximum instead of wrapping.
             #[must_use]
             pub fn saturating_add(self, other: Self) -> Self {
                 Self(self.0.saturating_add(other.0))
@@ -79,7 +79,7 @@ macro_rules! amount {
 }
 
 amount! {
-    /// Processor time, in thousandths of a core.
+    /// CPU, in millicores.
     MilliCpu
 }
 amount! {
@@ -104,7 +104,7 @@ amount! {
 }
 
 impl MilliWatts {
-    /// The energy that this power is in `span`.
+    /// Returns the energy used at this power during `span`.
     #[must_use]
     pub fn during(self, span: Micros) -> MicroJoules {
         let nanojoules = u128::from(self.0) * u128::from(span.0);
@@ -113,7 +113,7 @@ impl MilliWatts {
 }
 
 impl MicroJoules {
-    /// The power that this energy was on average over `span`; `None` if no time has passed.
+    /// Returns the average power of this energy over `span`, or `None` if `span` is zero.
     #[must_use]
     pub fn over(self, span: Micros) -> Option<MilliWatts> {
         let nanojoules = u128::from(self.0) * 1_000;
@@ -174,7 +174,7 @@ impl Add<Micros> for BootTime {
     }
 }
 
-/// A wall-clock time for people, in milliseconds since 1970 (UTC). Never used to decide.
+/// A wall-clock time for display, in milliseconds since 1970 (UTC). Not used for leases or timeouts.
 #[derive(
     Debug,
     Clone,

@@ -1,4 +1,4 @@
-//! Bytes to messages and back: the only place where bincode is used.
+//! Encoding and decoding of messages. This is the only module that uses bincode directly.
 //!
 //! A frame is an envelope of eight bytes, little endian, followed by the message:
 //!
@@ -6,10 +6,10 @@
 //! kind u16 | flags u16 | length u32 | message (bincode 2, standard configuration), `length` bytes
 //! ```
 //!
-//! Everything that arrives may be hostile. So the envelope is checked before anything is allocated or decoded: the
-//! kind must be the one expected, no flag may be set that this version does not know, the length must be within the
-//! limit of that kind. The decoder itself runs under a memory limit, and what is left over after the message is an
-//! error. Kinds are append-only: a number, once used, always means the same message.
+//! All input may be hostile, so the envelope is checked before anything is allocated or decoded: the kind
+//! must be the expected one, no unknown flag may be set, and the length must be within that kind's limit. The
+//! decoder runs under a memory limit, and trailing bytes are an error. Kinds are append-only: a number always
+//! means the same message.
 
 use std::fmt;
 use std::ops::Deref;
@@ -20,7 +20,7 @@ use bincode::{Decode, Encode};
 /// Length of the envelope, in bytes.
 pub const ENVELOPE_LEN: usize = 8;
 
-/// Longest message any kind may allow, in bytes. Longer things are sent in pieces.
+/// Upper bound in bytes for the size limit of any kind. Larger data is sent in pieces.
 pub const MESSAGE_LEN_MAX: usize = 1 << 20;
 
 /// Flags this version understands: none yet.
@@ -42,24 +42,24 @@ pub mod kinds {
     pub const RENEW_REQUEST: u16 = 6;
     /// Answer to [`RENEW_REQUEST`].
     pub const RENEW_REPLY: u16 = 7;
-    /// Whom to trust (inside of [`SIGNED_TRUST`]).
+    /// The trust list (inside [`SIGNED_TRUST`]).
     pub const TRUST_LIST: u16 = 8;
-    /// The same with signatures.
+    /// The trust list with its signatures.
     pub const SIGNED_TRUST: u16 = 9;
-    /// Which life of a member speaks; after [`HELLO`] and [`WELCOME`].
+    /// The start time of a member's life; follows [`HELLO`] and [`WELCOME`].
     pub const LIFE: u16 = 10;
     /// First number for messages defined outside `wire`, `identity` and `transport`.
     pub const FIRST_FREE: u16 = 16;
 }
 
-/// Bytes that are passed on unread, such as records that only another member understands. `Debug` shows none of them, because
-/// what an application keeps secret may be among them: only how many there are, and a sum that tells two apart.
+/// Bytes that are forwarded without being decoded, such as another member's records. They may contain an
+/// application's secrets, so `Debug` prints only their length and a checksum.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct Opaque(pub Vec<u8>);
 
 impl fmt::Debug for Opaque {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // FNV-1a: the same wherever a run is played.
+        // FNV-1a, so that the output is the same on every machine and in every run.
         let sum = self
             .0
             .iter()
@@ -84,29 +84,29 @@ impl Deref for Opaque {
 
 /// A message that may cross the wire.
 ///
-/// The type MUST NOT be recursive and MUST NOT contain collections of zero-sized elements: the decoder's limit is on
-/// memory, and neither costs any.
+/// The type MUST NOT be recursive and MUST NOT contain collections of zero-sized elements: the decoder only
+/// limits memory, and neither of these counts against that limit.
 pub trait WireMessage: Encode + Decode<()> {
     /// Number of this kind of message. Append-only over the life of the project.
     const KIND: u16;
     /// Longest encoded message accepted, in bytes without envelope; at most [`MESSAGE_LEN_MAX`].
     const MAX_LEN: usize;
 
-    /// The message without its envelope. Written by [`codec!`](crate::codec!), as is the next.
+    /// Encodes the message without its envelope. Implemented by [`codec!`](crate::codec!), like `from_body`.
     ///
     /// # Errors
     /// [`WireError::Unencodable`].
     fn to_body(&self) -> Result<Vec<u8>, WireError>;
 
-    /// The message that `body` holds, and nothing else.
+    /// Decodes a message that must fill `body` exactly.
     ///
     /// # Errors
     /// [`WireError::Undecodable`], [`WireError::Trailing`].
     fn from_body(body: &[u8]) -> Result<Self, WireError>;
 }
 
-/// The codec of a [`WireMessage`], inside of its `impl`. It is written out there, and not generic, so that it is compiled once,
-/// with the message, and not again in each crate that sends or receives it.
+/// Implements the codec methods inside a [`WireMessage`] `impl`. They are not generic, so they are compiled
+/// once with the message instead of in every crate that sends or receives it.
 #[macro_export]
 macro_rules! codec {
     () => {
@@ -120,7 +120,7 @@ macro_rules! codec {
     };
 }
 
-/// Why bytes are not the message expected, or could not be sent or received.
+/// Error from encoding, decoding, sending or receiving a message.
 ///
 /// Decoding has no side effect. After an error on a stream, the stream is useless: reset it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -135,7 +135,7 @@ pub enum WireError {
         /// The limit.
         max: usize,
     },
-    /// Fewer bytes than the envelope says, or less than an envelope.
+    /// Fewer bytes than the envelope specifies, or an incomplete envelope.
     #[error("frame is cut off: {found} bytes where {expected} were expected")]
     Truncated {
         /// Bytes found.
@@ -174,7 +174,7 @@ pub enum WireError {
     Undecodable {
         /// Kind of message.
         kind: u16,
-        /// What the decoder said.
+        /// The decoder's error message.
         detail: String,
     },
     /// A message of ours could not be encoded: a bug.
@@ -182,7 +182,7 @@ pub enum WireError {
     Unencodable {
         /// Kind of message.
         kind: u16,
-        /// What the encoder said.
+        /// The encoder's error message.
         detail: String,
     },
     /// The stream ended cleanly before a frame began.
@@ -204,7 +204,7 @@ pub enum WireError {
     Stream {
         /// Kind of message.
         kind: u16,
-        /// What the transport said.
+        /// The transport's error message.
         detail: String,
     },
 }
@@ -232,7 +232,7 @@ pub fn encode<M: WireMessage>(message: &M) -> Result<Vec<u8>, WireError> {
 /// Decodes exactly one frame: the whole of `frame`, nothing less and nothing more.
 ///
 /// # Errors
-/// Every [`WireError`] that says what is wrong with the bytes.
+/// A [`WireError`] that describes the problem with the bytes.
 pub fn decode<M: WireMessage>(frame: &[u8]) -> Result<M, WireError> {
     let len = check_envelope::<M>(frame)?;
     let body = &frame[ENVELOPE_LEN..];
@@ -258,7 +258,7 @@ fn split_envelope(frame: &[u8]) -> Result<(&[u8; ENVELOPE_LEN], &[u8]), WireErro
     frame.split_first_chunk().ok_or(WireError::Truncated { found: frame.len(), expected: ENVELOPE_LEN })
 }
 
-/// The length of the message, once everything the envelope says is acceptable.
+/// Validates the envelope and returns the length of the message.
 ///
 /// # Errors
 /// The [`WireError`] that names the fault in the envelope.
@@ -288,10 +288,10 @@ pub fn encode_body<M: WireMessage>(message: &M) -> Result<Vec<u8>, WireError> {
 
 /// For [`codec!`](crate::codec!) only.
 ///
-/// bincode counts the memory of what it decodes, not the bytes it reads: a one-byte varint counts as the number's full
-/// width. 32 times the length covers every honest message, and bounds what a lying length inside it can allocate.
-/// The limit is a type parameter of bincode's, hence steps instead of a number. `const` conditions, or the decoder of each
-/// message would be compiled for all three.
+/// bincode limits the memory of decoded values, not the bytes read: a one-byte varint counts as the number's
+/// full width. A limit of 32 times the length admits every honest message and bounds the allocation that a
+/// false inner length can cause. The limit is a const parameter, so there are three fixed steps. The
+/// conditions are `const` so that each message's decoder is compiled for only one of them.
 #[doc(hidden)]
 pub fn decode_body<M: WireMessage>(body: &[u8]) -> Result<M, WireError> {
     const MEMORY_PER_BYTE: usize = 32;

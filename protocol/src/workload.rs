@@ -1,5 +1,5 @@
-//! What a replica runs, as machines pass it on. Made from the manifest by [`crate::api`], opaque to placement but
-//! for its resources and its partition policy.
+//! The workload of a replica, as members exchange it. [`crate::api`] derives it from the manifest. Placement
+//! reads only its resources and its partition policy.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::resources::Resources;
 use crate::token::Token;
 use crate::units::{BitsPerSecond, Micros};
 
-/// What a copy may do while its node is cut off from those who decide.
+/// Behaviour of a copy while its node is cut off from the lead or the home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum PartitionPolicy {
     /// At most one copy runs; it needs a lease and is stopped when the lease ends.
@@ -19,10 +19,10 @@ pub enum PartitionPolicy {
     Autonomous,
 }
 
-/// When a finished container is started again, as in Kubernetes.
+/// Restart policy for exited containers, as in Kubernetes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum RestartPolicy {
-    /// Whatever its exit status.
+    /// Restart regardless of the exit status.
     Always,
     /// Only after a non-zero exit status.
     OnFailure,
@@ -30,8 +30,8 @@ pub enum RestartPolicy {
     Never,
 }
 
-/// One container of a replica. `Debug` leaves out what may hold a password: command, arguments, and the values of the
-/// environment.
+/// One container of a replica. `Debug` omits the command, arguments and environment values, which may hold
+/// passwords.
 #[derive(Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct ContainerSpec {
     /// Name, unique within the replica.
@@ -64,7 +64,7 @@ impl fmt::Debug for ContainerSpec {
     }
 }
 
-/// A directed demand for traffic from one service to another.
+/// One-way traffic requirements from one service to another.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct ChannelSpec {
     /// Name within the application.
@@ -77,16 +77,17 @@ pub struct ChannelSpec {
     pub to: ServiceName,
     /// Port of the receiver.
     pub port: Option<u16>,
-    /// Whether bandwidth is reserved along the path.
+    /// True if bandwidth is reserved along the path.
     pub assured: bool,
-    /// Least bandwidth; `None` where the manifest asks for none.
+    /// Minimum bandwidth, if the manifest sets one.
     pub bandwidth: Option<BitsPerSecond>,
-    /// Longest one-way delay; `None` where the manifest asks for none.
+    /// Maximum one-way delay, if the manifest sets one.
     pub delay_max: Option<Micros>,
 }
 
 impl ChannelSpec {
-    /// The service at the other end, for one of its two ends in the same application.
+    /// Returns the service at the other end from `service`. Returns `None` if `service` is not an end, or the
+    /// channel leaves the application.
     #[must_use]
     pub fn other_end(&self, service: &ServiceName) -> Option<&ServiceName> {
         match (*service == self.from, *service == self.to) {
@@ -97,7 +98,7 @@ impl ChannelSpec {
         }
     }
 
-    /// What is reserved for it along its path.
+    /// Returns the bandwidth reserved along the channel's path.
     #[must_use]
     pub fn reserves(&self) -> Option<BitsPerSecond> {
         self.bandwidth.filter(|bandwidth| self.assured && bandwidth.0 > 0)
@@ -111,41 +112,43 @@ pub struct WorkloadSpec {
     pub namespace: Namespace,
     /// Name of the application.
     pub app: AppName,
-    /// Number of the specification this was made from; grows with every change of the application.
+    /// Generation of the source specification; incremented on every change of the application.
     pub generation: u64,
     /// Containers, at least one.
     pub containers: Vec<ContainerSpec>,
-    /// What to do with finished containers.
+    /// Restart policy for exited containers.
     pub restart: RestartPolicy,
     /// Time between the request to stop and the kill.
     pub stop_grace: Micros,
-    /// Sum of the containers' requests: what the node reserves.
+    /// The resources that the node reserves: the pod's effective requests.
     pub resources: Resources,
-    /// What to do while cut off.
+    /// Behaviour while the node is cut off.
     pub partition: PartitionPolicy,
-    /// The pod spec as the user wrote it, in JSON: fields this project does not interpret are handed on untouched.
+    /// The pod spec as the user wrote it, in JSON. Fields that this project does not interpret are passed on
+    /// unchanged.
     pub pod_spec_json: String,
-    /// How long a cluster whose home is silent keeps its right to a copy; `None` is for ever.
+    /// Time for which a cluster may keep running a copy without reaching the home; `None` is no limit.
     pub lost_after: Option<Micros>,
 }
 
-/// `coldStart: alone` as a variable of the containers: so members of every version store it and hand it on.
+/// `coldStart: alone`, stored as a container variable so that members of every version preserve and forward
+/// it.
 const STARTS_ALONE: (&str, &str) = ("CODECO_COLD_START", "alone");
 
 impl WorkloadSpec {
-    /// Lets its cluster start it after a cold start without asking the home.
+    /// Allows the cluster to start this workload after a cold start without asking the home.
     pub fn start_alone(&mut self) {
         let (name, value) = STARTS_ALONE;
         self.containers.iter_mut().for_each(|container| container.set(name, value));
     }
 
-    /// It can finish.
+    /// Returns `true` if the workload can run to completion.
     #[must_use]
     pub fn is_job(&self) -> bool {
         self.restart != RestartPolicy::Always
     }
 
-    /// After a cold start of its cluster it waits for its home.
+    /// Returns `true` if the workload waits for its home after a cold start of its cluster.
     #[must_use]
     pub fn asks_after_cold_start(&self) -> bool {
         let mut variables = self.containers.iter().flat_map(|container| &container.env);
@@ -185,11 +188,11 @@ impl fmt::Debug for WorkloadSpec {
 /// A replica as handed to a runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Workload {
-    /// Which replica.
+    /// The replica.
     pub replica: ReplicaId,
-    /// Under which token: the fencing token its processes are given.
+    /// The fencing token, which its processes receive.
     pub token: Token,
-    /// What to run.
+    /// The specification to run.
     pub spec: WorkloadSpec,
 }
 

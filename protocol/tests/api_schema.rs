@@ -1,4 +1,4 @@
-//! The JSON schemas of what people see: every field described, every name in camel case.
+//! Checks the JSON schemas of the user-facing types: every field has a description and a camelCase name.
 #![allow(clippy::unwrap_used)]
 
 use codeco_protocol::api::{
@@ -8,11 +8,11 @@ use codeco_protocol::api::{
 use schemars::{Schema, schema_for};
 use serde_json::Value;
 
-/// Names of all properties below `value` that break a rule, with the rule.
+/// Collects every property below `value` that breaks a rule, together with the rule.
 fn faults(value: &Value, path: &str, faults: &mut Vec<String>) {
     if let Some(properties) = value.get("properties").and_then(Value::as_object) {
         for (name, property) in properties {
-            // The one name with a hyphen is the published CRD's.
+            // Hyphens are allowed, because one field of the published CRD has one.
             if name.contains('_') || name.starts_with(char::is_uppercase) {
                 faults.push(format!("{path}.{name}: not camel case"));
             }

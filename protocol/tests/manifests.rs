@@ -1,4 +1,4 @@
-//! Manifests as files: the examples load, broken ones are told apart exactly, and no text makes the reader panic.
+//! Tests of manifest files: the examples load, broken files get precise errors, and no input causes a panic.
 #![allow(clippy::unwrap_used)]
 
 #[path = "manifests/as_saved.rs"]

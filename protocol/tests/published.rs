@@ -1,5 +1,5 @@
-//! Applications that others have published load as they are: made from the CRD itself where it is at hand
-//! (`CODECO_DATA`, or `../shared/data` beside the project), and from the same list of fields, written down here.
+//! Tests that published applications load unchanged. Samples are generated from the published CRD if it is
+//! available (`CODECO_DATA`, or `../shared/data` beside the project), and from a built-in list of its fields.
 #![allow(clippy::unwrap_used)]
 
 mod samples;

@@ -1,13 +1,13 @@
 //! The three messages of ractor_cluster's protocol that carry calls, read and written without its actors.
 //!
-//! The bytes are exactly those of `ractor_cluster` 0.16 (`protocol/meta.proto` and `node.proto` in its sources):
-//! a 64-bit big-endian length, then protobuf. A peer that does not take this short cut cannot tell. Anything but
-//! the three is none of ours and reads as `None`.
+//! The bytes are exactly those of `ractor_cluster` 0.16 (`protocol/meta.proto` and `node.proto` in its
+//! sources): a 64-bit big-endian length, then protobuf. A peer that does not use this fast path sees no
+//! difference. Any other message decodes as `None`.
 
 /// Bytes before a frame's payload.
 pub(super) const LENGTH_LEN: usize = 8;
 
-/// Tags from here on are ours; ractor_cluster counts up from 1.
+/// First tag of this crate's calls; ractor_cluster counts its own up from 1.
 pub(super) const OWN_TAGS: u64 = 1 << 63;
 
 const VARINT: u64 = 0;
@@ -58,7 +58,8 @@ pub(super) fn decode(payload: &[u8]) -> Option<Message<'_>> {
     })
 }
 
-/// The one field of a message that consists of a `oneof`; `wanted` 0 takes any.
+/// Returns the single field of a message that consists of a `oneof`. If `wanted` is 0, any field number
+/// matches.
 fn only_field(message: &[u8], wanted: u64) -> Option<(u64, &[u8])> {
     let mut rest = message;
     match take_field(&mut rest)? {
@@ -102,10 +103,10 @@ fn take_varint(rest: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// A whole frame with this message; `what` comes in parts.
+/// Encodes a whole frame for this message; its content is the concatenation of `what_parts`.
 pub(super) fn encode(message: Message<'_>, what_parts: &[&[u8]], variant: &str) -> Vec<u8> {
     let what_len: usize = what_parts.iter().map(|part| part.len()).sum();
-    // The longest header of all kinds, so that nothing is moved later.
+    // Reserve room for the longest header of any kind, to avoid reallocation.
     let mut inner = Vec::with_capacity(64 + variant.len() + what_len);
     let what = |inner: &mut Vec<u8>, field: u64| {
         put_key(inner, field, BYTES, what_len as u64);
@@ -164,12 +165,12 @@ fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// The payload length that a frame's first bytes announce; `None` until they are there.
+/// Returns the payload length that a frame's first bytes announce; `None` until they have arrived.
 pub(super) fn announced_len(bytes: &[u8]) -> Option<u64> {
     bytes.first_chunk().map(|length| u64::from_be_bytes(*length))
 }
 
-/// Whether these bytes are a row of whole frames.
+/// Returns `true` if the bytes are a sequence of complete frames.
 pub(super) fn are_whole_frames(mut bytes: &[u8]) -> bool {
     while !bytes.is_empty() {
         let Some(length) = announced_len(bytes).and_then(|length| usize::try_from(length).ok()) else {

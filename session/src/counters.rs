@@ -1,4 +1,4 @@
-//! What sessions count.
+//! Counters of calls, refusals and other session events.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -47,13 +47,13 @@ counters! {
     timeouts,
     /// Calls and casts refused here because too much was in flight or waiting to be sent.
     busy_out,
-    /// Received: refused because no live session has the binding claimed. Somebody forges.
+    /// Received: refused because the claimed binding is not that of a live session. Indicates forgery.
     refused_unknown_binding,
-    /// Received: refused because the frame is not one.
+    /// Received: refused because the frame is malformed.
     refused_malformed,
     /// Received: refused for its size.
     refused_too_large,
-    /// Received: refused or given up because the deadline passed.
+    /// Received: refused or abandoned because the deadline passed.
     refused_too_late,
     /// Received: refused because the peer has too many calls in flight.
     refused_busy,
@@ -63,9 +63,10 @@ counters! {
     answers_too_large,
     /// Sessions refused: the handshake's name is not the certificate's.
     sessions_wrong_name,
-    /// Connections to the loopback listener, which is there only because ractor_cluster insists on one: closed.
+    /// Connections to the loopback listener, all of which are closed. The listener exists only because
+    /// ractor_cluster requires one.
     sessions_uninvited,
-    /// Events dropped because nobody read them.
+    /// Events dropped because the event queue was full.
     events_dropped,
 }
 

@@ -1,4 +1,4 @@
-//! The one actor of a process that others can reach, and what happens to what they send it.
+//! The facade, a process's only remotely reachable actor, and the handling of requests to it.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ pub(super) const CALL: &str = "Call";
 /// Variant name of casts on the wire.
 pub(super) const CAST: &str = "Cast";
 
-/// Says to ractor_cluster that the facade may be reached from elsewhere. No message ever arrives: requests are
-/// taken out of the stream before, and ractor drops what does not deserialize.
+/// Marks the facade as remotely reachable for ractor_cluster. No message ever arrives: requests are taken out
+/// of the stream earlier, and ractor drops messages that do not deserialize.
 #[derive(Debug)]
 pub(super) enum FacadeMessage {}
 
@@ -30,7 +30,8 @@ impl ractor::Message for FacadeMessage {
     }
 }
 
-/// An address: ractor_cluster tells peers of it, and its process number marks what is for us.
+/// An actor that serves only as an address: ractor_cluster announces it to peers, and its process number
+/// identifies requests for this crate.
 pub(super) struct Facade;
 
 impl Actor for Facade {
@@ -46,7 +47,7 @@ impl Actor for Facade {
 /// Process number and tag to answer with; `None` for casts.
 pub(super) type ReplyTo = Option<(u64, u64)>;
 
-/// Takes a request that came over this session's stream and sees to its answer; never blocks, never panics.
+/// Handles a request from this session's stream and arranges its answer. Never blocks and never panics.
 pub(super) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, bytes: Vec<u8>, reply_to: ReplyTo) {
     match admit(shared, session, bytes) {
         Ok(request) => serve(shared, session, request, reply_to),
@@ -54,10 +55,10 @@ pub(super) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, bytes: Vec<u8
     }
 }
 
-/// Size, sender and deadline.
+/// Checks a request's size, binding and deadline.
 fn admit(shared: &Shared, session: &Session, bytes: Vec<u8>) -> Result<Request, Refusal> {
     let request = frame::decode_request(bytes, shared.limits.message_bytes_max)?;
-    // The binding of another session, even a live one, speaks for nobody over this one.
+    // The binding of another session, even a live one, is not valid on this one.
     if request.binding != session.binding || !session.takes_requests() {
         return Err(Refusal::UnknownBinding);
     }
@@ -67,8 +68,8 @@ fn admit(shared: &Shared, session: &Session, bytes: Vec<u8>) -> Result<Request, 
     Ok(request)
 }
 
-/// Gives the request to the handler. One that answers at once is answered from here; any other goes on in a task
-/// of its own, of which each peer may have only so many.
+/// Passes the request to the handler. If the handler completes at once, the answer is sent from here.
+/// Otherwise it continues in its own task; the number of such tasks is limited per peer.
 fn serve(shared: &Arc<Shared>, session: &Arc<Session>, request: Request, reply_to: ReplyTo) {
     shared.counters.handled_in.add_one();
     let Request { body, remaining_ms, .. } = request;
@@ -111,7 +112,7 @@ fn finish(shared: &Shared, session: &Session, outcome: Result<Vec<u8>, Refusal>,
     let Some((to, tag)) = reply_to else { return };
     let (status, body) = frame::answer_parts(&outcome);
     let reply = cluster_wire::encode(Message::Reply { to, tag, what: &[] }, &[&[status], body], "");
-    // A peer that asks but does not read gets no further answers; one that is gone needs none.
+    // A peer that sends requests but does not read gets no further answers, and a closed session needs none.
     if session.lane.send(&reply, shared.limits.backlog_bytes_max) == Err(NotSent::Full) {
         shared.counters.note_refusal(Refusal::Busy);
     }

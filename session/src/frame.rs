@@ -2,7 +2,8 @@
 //!
 //! A request is `version (1) | binding (16) | remaining time in ms, big endian (4) | body`. An answer is
 //! `status (1) | body`, where status 0 is the handler's answer and anything else a [`Refusal`] without body.
-//! Fixed fields by hand: the body is the business of the wire module and of whoever handles it.
+//!
+//! Only the fixed fields are encoded here, by hand; the body is left to the wire module and the handler.
 
 use std::fmt;
 
@@ -10,9 +11,9 @@ const VERSION: u8 = 1;
 const BINDING_AT: usize = 1;
 const DEADLINE_AT: usize = BINDING_AT + Binding::LEN;
 
-/// Bytes a request has before its body.
+/// Length of a request's header.
 pub(super) const REQUEST_HEADER_LEN: usize = DEADLINE_AT + 4;
-/// Bytes an answer has before its body.
+/// Length of an answer's header.
 pub(super) const ANSWER_HEADER_LEN: usize = 1;
 
 const ANSWER_OK: u8 = 0;
@@ -27,35 +28,35 @@ impl Binding {
 }
 
 impl fmt::Debug for Binding {
-    /// Nothing of the secret.
+    /// Does not reveal the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Binding(…)")
     }
 }
 
-/// Why the other end did not handle a request.
+/// The reason why the peer did not handle a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[repr(u8)]
 pub enum Refusal {
-    /// The request's binding belongs to no live session there.
+    /// The peer has no live session with the request's binding.
     #[error("it has no live session with the binding of this request")]
     UnknownBinding = 1,
-    /// The bytes are no request, or of a version it does not speak.
+    /// The request is malformed, or of a version that the peer does not support.
     #[error("it could not read the request")]
     Malformed = 2,
-    /// The body is larger than it allows.
+    /// The body is larger than the peer allows.
     #[error("the request is larger than it allows")]
     TooLarge = 3,
-    /// The time given was over before it had an answer.
+    /// The deadline passed before the peer had an answer.
     #[error("the time for the request was over")]
     TooLate = 4,
-    /// It handles as many requests from here as it allows.
+    /// The peer is at its limit of concurrent requests from this process.
     #[error("it has too many requests in hand")]
     Busy = 5,
-    /// Its handler panicked; the request may have had an effect.
+    /// The peer's handler panicked; the request may have had an effect.
     #[error("its handler failed")]
     HandlerFailed = 6,
-    /// Its answer was larger than allowed; the request had its effect.
+    /// The answer was larger than allowed; the request has taken effect.
     #[error("its answer was larger than allowed")]
     AnswerTooLarge = 7,
 }
@@ -72,7 +73,7 @@ impl Refusal {
     ];
 }
 
-/// A request with its header read and taken off.
+/// A request whose header has been parsed and removed from the body.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) binding: Binding,
@@ -80,7 +81,7 @@ pub(super) struct Request {
     pub(super) body: Vec<u8>,
 }
 
-/// What comes before the body of a request.
+/// Returns the header of a request.
 pub(super) fn request_header(binding: Binding, remaining_ms: u32) -> [u8; REQUEST_HEADER_LEN] {
     let mut header = [0; REQUEST_HEADER_LEN];
     header[0] = VERSION;
@@ -113,7 +114,7 @@ pub(super) fn answer_parts(answer: &Result<Vec<u8>, Refusal>) -> (u8, &[u8]) {
     }
 }
 
-/// An answer that is none, from a peer that does not keep to the protocol, reads as [`Refusal::Malformed`].
+/// Decodes an answer. An invalid one, from a peer that violates the protocol, yields [`Refusal::Malformed`].
 pub(super) fn decode_answer(mut bytes: Vec<u8>, body_len_max: usize) -> Result<Vec<u8>, Refusal> {
     match bytes.first() {
         Some(&ANSWER_OK) if bytes.len() - ANSWER_HEADER_LEN > body_len_max => Err(Refusal::AnswerTooLarge),

@@ -1,4 +1,4 @@
-//! Follows ractor_cluster's handshakes: checks names, finds facades, notices ends.
+//! Observes ractor_cluster's handshakes: checks names, finds facades, and detects closed sessions.
 
 use std::sync::Arc;
 
@@ -33,7 +33,8 @@ pub(super) fn facade_group(identity: &Identity) -> String {
 pub(super) struct Handshakes(pub(super) Arc<Shared>);
 
 impl Handshakes {
-    /// The session of ours that this is; anything else came through the loopback listener and is turned away.
+    /// Returns the attached session for `info`. Any other connection came through the loopback listener and
+    /// is refused.
     fn session(&self, info: &NodeServerSessionInformation) -> Option<Arc<Session>> {
         self.0.table.by_label(&info.peer_addr)
     }
@@ -49,7 +50,7 @@ impl NodeEventSubscription for Handshakes {
         }
     }
 
-    /// Runs before the peer can learn that the session is ready, so no honest request comes before it.
+    /// Runs before the peer can learn that the session is ready, so no legitimate request arrives earlier.
     fn node_session_authenticated(&self, info: NodeServerSessionInformation) {
         let Some(session) = self.session(&info) else {
             info.actor.stop(Some("not attached".to_owned()));
@@ -66,7 +67,7 @@ impl NodeEventSubscription for Handshakes {
         }
     }
 
-    /// The peer sends its groups before it says that it is ready, so its facade is known by now.
+    /// The peer sends its groups before it reports ready, so its facade is known by now.
     fn node_session_ready(&self, info: NodeServerSessionInformation) {
         let Some(session) = self.session(&info) else { return };
         match find_facade(&session.identity, info.node_id) {
@@ -86,7 +87,8 @@ impl NodeEventSubscription for Handshakes {
     }
 }
 
-/// Any peer may put any of its actors into any group, so only actors behind this very session count.
+/// Finds the peer's facade. Any peer can put its actors into any group, so only actors behind this session
+/// are accepted.
 fn find_facade(identity: &Identity, node_id: ractor_cluster::NodeId) -> Option<ActorCell> {
     let is_theirs =
         |cell: &ActorCell| matches!(cell.get_id(), ActorId::Remote { node_id: id, .. } if id == node_id);

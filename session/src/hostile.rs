@@ -1,17 +1,17 @@
-//! See [`crate::hostile`].
+//! Fuzzing entry points for this crate's private parsers.
 
 use super::cluster_wire::{LENGTH_LEN, Message, announced_len, are_whole_frames, decode, encode};
 use super::frame::{
     ANSWER_HEADER_LEN, Binding, REQUEST_HEADER_LEN, Refusal, decode_answer, decode_request, request_header,
 };
 
-/// Longest body that is allowed here.
+/// Body size limit used for fuzzing.
 const BODY_MAX: usize = 256;
 
-/// Reads a request; a sample of one is made where there is a body.
+/// Parses a request, and checks that it re-encodes to the same bytes.
 ///
 /// # Panics
-/// A body that is longer than allowed, or not what came.
+/// If the body exceeds the limit, or the request does not round-trip.
 pub fn session_request(bytes: &[u8]) {
     if let Ok(request) = decode_request(bytes.to_vec(), BODY_MAX) {
         assert!(request.body.len() <= BODY_MAX, "a body within its limit");
@@ -23,7 +23,7 @@ pub fn session_request(bytes: &[u8]) {
 /// Reads an answer.
 ///
 /// # Panics
-/// A body that is longer than allowed.
+/// If the body exceeds the limit.
 pub fn session_answer(bytes: &[u8]) {
     match decode_answer(bytes.to_vec(), BODY_MAX) {
         Ok(body) => assert!(body.len() <= BODY_MAX && body.len() + ANSWER_HEADER_LEN == bytes.len()),
@@ -32,10 +32,10 @@ pub fn session_answer(bytes: &[u8]) {
     }
 }
 
-/// Reads frames of ractor_cluster's protocol, whole or not.
+/// Parses frames of ractor_cluster's protocol, complete or not.
 ///
 /// # Panics
-/// A message that reads otherwise once it is written again, or a row of frames that is none.
+/// If a message does not round-trip, or incomplete frames are accepted as complete.
 pub fn session_frame(bytes: &[u8]) {
     if are_whole_frames(bytes) && !bytes.is_empty() {
         let len = announced_len(bytes).and_then(|len| usize::try_from(len).ok());

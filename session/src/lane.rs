@@ -1,8 +1,9 @@
-//! The way out of a session: one QUIC stream that ractor_cluster and our short cut share, frame by frame.
+//! The sending half of a session: one QUIC stream that ractor_cluster and the fast path for calls share,
+//! frame by frame.
 //!
-//! A frame is written to the stream by whoever sends it, without a task in between, as long as the stream takes
-//! it; what it does not take waits here, bounded, for a task of the session's own. ractor_cluster's own queues
-//! are unbounded; nothing of ours enters them.
+//! The sender writes a frame directly to the stream, without a task in between, as long as the stream accepts
+//! it. The rest waits in a bounded backlog, which the session's own task flushes. Calls never enter
+//! ractor_cluster's queues, because those are unbounded.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,10 +14,10 @@ use std::task::{Context, Poll, Waker, ready};
 use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
 
-/// Why a frame was not taken.
+/// The reason why a frame was not accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NotSent {
-    /// Too much waits already.
+    /// The backlog is full.
     Full,
     /// The stream is closed.
     Closed,
@@ -27,14 +28,14 @@ type Stream = Box<dyn AsyncWrite + Unpin + Send>;
 struct Out {
     /// `None` once closed.
     stream: Option<Stream>,
-    /// Frames, or the rest of one and frames, that the stream has not taken yet.
+    /// The backlog: frames that the stream has not accepted yet. The first may be partly written.
     waiting: VecDeque<u8>,
 }
 
-/// The way out.
+/// The sending half of a session's stream, with its backlog.
 pub(super) struct Lane {
     out: Mutex<Out>,
-    /// Something waits, or the lane was closed.
+    /// Signals that the backlog is not empty, or that the lane was closed.
     changed: Notify,
 }
 
@@ -45,7 +46,7 @@ impl std::fmt::Debug for Lane {
 }
 
 impl Lane {
-    /// A lane over this stream. [`Lane::run`] must be running for what the stream does not take at once.
+    /// Creates a lane over this stream. [`Lane::run`] must be running to flush the backlog.
     pub(super) fn new(stream: impl AsyncWrite + Unpin + Send + 'static) -> Self {
         let out = Out { stream: Some(Box::new(stream)), waiting: VecDeque::new() };
         Self { out: Mutex::new(out), changed: Notify::new() }
@@ -58,7 +59,7 @@ impl Lane {
         let Some(open) = stream else { return Err(NotSent::Closed) };
         let mut taken = 0;
         if waiting.is_empty() {
-            // Whoever sends does not wait: the task in `run` polls again, with a waker of its own.
+            // The sender does not wait: the task in `run` polls again, with its own waker.
             match Pin::new(open).poll_write(&mut Context::from_waker(Waker::noop()), frames) {
                 Poll::Ready(Ok(count)) => taken = count,
                 Poll::Ready(Err(_)) => {
@@ -72,7 +73,7 @@ impl Lane {
         if rest.is_empty() {
             return Ok(());
         }
-        // A frame that has been begun must be ended.
+        // A partly written frame must be completed, even beyond the limit.
         if taken == 0 && (waiting.len() + rest.len()) as u64 > limit {
             return Err(NotSent::Full);
         }
@@ -82,7 +83,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Closes the stream in order; what waits is lost.
+    /// Closes the stream cleanly; the backlog is discarded.
     pub(super) fn close(&self) {
         let mut out = self.lock();
         out.stream = None;
@@ -91,7 +92,7 @@ impl Lane {
         self.changed.notify_one();
     }
 
-    /// Feeds the stream with what waits, until the lane is closed.
+    /// Flushes the backlog to the stream until the lane is closed.
     pub(super) async fn run(self: Arc<Self>) {
         loop {
             self.changed.notified().await;
@@ -113,7 +114,7 @@ impl Lane {
         Poll::Ready(Ok(()))
     }
 
-    /// Nothing panics while it holds this lock, and what it guards is valid at every moment.
+    /// Ignores poisoning: no code panics while holding this lock, and the guarded data is always valid.
     fn lock(&self) -> MutexGuard<'_, Out> {
         self.out.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,17 +1,20 @@
 //! Actor sessions: remote calls between processes, through ractor_cluster over QUIC streams.
 //!
 //! Each process runs one ractor_cluster node and one remotable actor, the facade. A session joins two facades
-//! over one bidirectional QUIC stream of a mutually authenticated connection. Who a message comes from is not
-//! what it says, nor what ractor_cluster's handshake says: it comes over the stream of a session whose peer's
-//! certificate was checked, and every request must also start with the 16-byte *binding* that both ends derived
-//! from the TLS exporter (RFC 8446 §7.5) of that connection, which nobody else can know.
+//! over one bidirectional QUIC stream of a mutually authenticated connection.
 //!
-//! ractor_cluster does the handshake, tells each side the other's facade, and notices ends. Calls themselves take
-//! a short cut in and out of the same stream (see `stream`), because its path through four actors and a task at
-//! each end costs more than the network does, and has no flow control: here size, calls in flight and bytes
-//! waiting to be sent are bounded per session, and beyond that calls are refused at once. Every call has a
-//! timeout. A process group only tells *where* the peer's facade is, and is believed only for actors that live
-//! behind that peer's own session; authority never comes from a group.
+//! The sender of a message is never taken from the message or from ractor_cluster's handshake. It is the peer
+//! of the session, whose certificate was verified. Every request must also start with the 16-byte *binding*
+//! that both ends derived from the connection's TLS exporter (RFC 8446 §7.5), which no third party can know.
+//!
+//! ractor_cluster performs the handshake, announces each side's facade to the other, and detects closed
+//! sessions. Calls bypass it on a fast path over the same stream (see `stream`): its own path, through four
+//! actors and a task at each end, costs more than the network does and has no flow control. Here, message
+//! size, calls in flight and bytes waiting to be sent are bounded per session, and calls beyond the limits
+//! are refused at once. Every call has a timeout.
+//!
+//! A process group is used only to *locate* the peer's facade, and is trusted only for actors behind that
+//! peer's own session. Group membership never grants authority.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod cluster_wire;

@@ -10,7 +10,8 @@ pub struct Limits {
     pub message_bytes_max: usize,
     /// Calls in flight per session and direction. Default 256. More are refused, not queued.
     pub calls_in_flight_max: u32,
-    /// Bytes waiting to be sent per session. Default 1 MiB: what a peer that does not read can cost.
+    /// Bytes waiting to be sent per session. Default 1 MiB. This bounds the memory used by a peer that does
+    /// not read.
     pub backlog_bytes_max: u64,
     /// Sessions at a time. Default 1,024, at about 40 KiB each with their connection.
     pub sessions_max: usize,
@@ -18,7 +19,7 @@ pub struct Limits {
     pub handshake_timeout: Duration,
     /// Longest time for a call; longer timeouts are cut to it. Default 60 s.
     pub call_timeout_max: Duration,
-    /// Events kept for whoever reads them. Default 1,024; more are dropped and counted.
+    /// Capacity of the event queue. Default 1,024; further events are dropped and counted.
     pub events_max: usize,
 }
 

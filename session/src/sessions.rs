@@ -24,30 +24,30 @@ use super::limits::Limits;
 use super::stream::QuicStream;
 use super::table::{Closed, DownReason, Session, Table};
 
-/// The same in every process: it keeps strangers on the loopback listener from a handshake, nothing more. Who is
-/// who is decided by the transport.
+/// ractor_cluster's cookie, the same in every process. It only keeps stray connections to the loopback
+/// listener from completing a handshake; the transport does the authentication.
 const COOKIE: &str = "codeco/1";
 
-/// What a frame of ractor_cluster may hold beside our message: names, tags, group membership.
+/// Room in a ractor_cluster frame for data other than the message: names, tags, group membership.
 pub(super) const FRAME_OVERHEAD_MAX: usize = 4 * 1024;
 
-/// How long the end of a session is waited for before another of the same peer begins.
+/// Time to wait for a session to end before another with the same peer begins.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Handler = dyn Fn(Identity, Vec<u8>) -> BoxFuture<'static, Vec<u8>> + Send + Sync;
 
-/// Something that happened to a session.
+/// A change in the state of a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// Calls to and from this peer work.
     Up(Identity),
-    /// They no longer do.
+    /// Calls to and from this peer no longer work.
     Down(Identity, DownReason),
     /// The session of this peer never came up.
     Refused(Identity, DownReason),
 }
 
-/// Why sessions could not be started.
+/// Failure to start the sessions.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// ractor refused to start the facade or the node server, for instance because it could not listen on
@@ -59,26 +59,26 @@ pub enum StartError {
     Ended,
 }
 
-/// Why a session did not come up. The streams are closed then.
+/// Failure to open a session. The streams are closed then.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AttachError {
-    /// The limit of sessions is reached, or a session of this very connection is there already.
+    /// The limit of sessions is reached, or this connection already has a session.
     #[error("session with {peer} refused: there is one over this connection already, or too many altogether")]
     TooMany {
         /// The peer.
         peer: Identity,
     },
-    /// It ended before it was up.
+    /// The session ended before it was up.
     #[error("session with {peer} did not come up: {reason}")]
     Ended {
         /// The peer.
         peer: Identity,
-        /// Why.
+        /// The reason why the session ended.
         reason: DownReason,
     },
 }
 
-/// Why a call has no answer, or a cast was not sent.
+/// Failure of a call or a cast.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// There is no session with this peer; nothing was sent.
@@ -108,7 +108,7 @@ pub enum CallError {
     Timeout {
         /// The peer.
         peer: Identity,
-        /// How long was waited.
+        /// The timeout that expired.
         timeout: Duration,
     },
     /// The peer refused.
@@ -116,7 +116,7 @@ pub enum CallError {
     Refused {
         /// The peer.
         peer: Identity,
-        /// Why; says whether the request may have had an effect.
+        /// The reason, which shows whether the request may have had an effect.
         refusal: Refusal,
     },
     /// The session ended while the call was in flight; the request may have taken effect.
@@ -127,12 +127,12 @@ pub enum CallError {
     },
 }
 
-/// A session as people see it.
+/// The status of a session, for display.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SessionInfo {
     /// The peer.
     pub peer: Identity,
-    /// Whether calls work.
+    /// True if calls work.
     pub up: bool,
     /// Calls to the peer in flight.
     pub calls_out: usize,
@@ -140,7 +140,7 @@ pub struct SessionInfo {
     pub calls_in: usize,
 }
 
-/// What the handle, the facade and the handshakes share.
+/// State shared by the handle, the facade and the handshake observer.
 pub(super) struct Shared {
     pub(super) table: Table,
     pub(super) counters: Counters,
@@ -148,7 +148,7 @@ pub(super) struct Shared {
     pub(super) handler: Box<Handler>,
     facade_pid: OnceLock<u64>,
     events: mpsc::Sender<Event>,
-    /// Grows with every session that comes or goes.
+    /// Counts sessions that come up or end.
     changes: watch::Sender<u64>,
 }
 
@@ -158,7 +158,7 @@ impl Shared {
         self.facade_pid.get().copied()
     }
 
-    /// Ends a session, drops it from the table and tells.
+    /// Ends a session, removes it from the table and emits an event.
     pub(super) fn end(&self, session: &Session, reason: DownReason) {
         let closed = session.close(reason.clone());
         self.table.remove(session);
@@ -210,7 +210,7 @@ impl Sessions {
         Self::start_boxed(own, limits, Box::new(handler)).await
     }
 
-    /// Not generic and boxed, so that ractor's node server is compiled here only.
+    /// Not generic, and boxed, so that ractor's node server is compiled only in this crate.
     fn start_boxed(
         own: &Identity,
         limits: Limits,
@@ -235,7 +235,7 @@ impl Sessions {
             changes: watch::Sender::new(0),
         });
         let (facade, _) = Actor::spawn(None, Facade, ()).await?;
-        // Set once: this is the only facade.
+        // Cannot fail: this is the only facade.
         let _ = shared.facade_pid.set(facade.get_id().pid());
         ractor::pg::join(facade_group(own), vec![facade.get_cell()]);
         let (node, host) = node_and_host(own);
@@ -312,7 +312,7 @@ impl Sessions {
         for session in self.shared.table.all() {
             self.end_and_wait(&session, DownReason::Detached).await;
         }
-        // Both stop promptly or not at all; there is nothing to do about the latter.
+        // Both either stop promptly or hang, and a timeout cannot be handled, so it is ignored.
         let _ = self.server.stop_and_wait(None, Some(CLOSE_TIMEOUT)).await;
         let _ = self.facade.stop_and_wait(None, Some(CLOSE_TIMEOUT)).await;
     }
@@ -320,7 +320,7 @@ impl Sessions {
     /// Sends a request to a peer's handler and waits for its answer.
     ///
     /// # Errors
-    /// [`CallError`]: each variant says whether the request may have had an effect.
+    /// [`CallError`]; each variant states whether the request may have had an effect.
     pub async fn call(&self, peer: &Identity, body: &[u8], timeout: Duration) -> Result<Vec<u8>, CallError> {
         let session = self.session_for(peer, body.len())?;
         let no_session = || CallError::NoSession { peer: peer.clone() };
@@ -336,7 +336,7 @@ impl Sessions {
         match tokio::time::timeout(timeout, answer).await {
             Ok(Ok(bytes)) => match frame::decode_answer(bytes, self.shared.limits.message_bytes_max) {
                 Ok(body) => Ok(body),
-                // Both ends watch the clock; it is chance which one is first.
+                // Both ends enforce the deadline, and either may notice it first.
                 Err(Refusal::TooLate) => Err(self.timed_out(peer, timeout)),
                 Err(refusal) => Err(CallError::Refused { peer: peer.clone(), refusal }),
             },
@@ -359,19 +359,19 @@ impl Sessions {
         self.send(&session, &request)
     }
 
-    /// Follows the sessions that come and go.
+    /// Subscribes to sessions coming up or ending.
     #[must_use]
     pub fn follow(&self) -> watch::Receiver<u64> {
         self.shared.changes.subscribe()
     }
 
-    /// Whether calls to this peer work.
+    /// Returns `true` if calls to this peer work.
     #[must_use]
     pub fn is_up(&self, peer: &Identity) -> bool {
         self.shared.table.by_identity(peer).is_some_and(|session| session.facade().is_some())
     }
 
-    /// Whether a session with this peer is being opened, by either end.
+    /// Returns `true` if either end is opening a session with this peer.
     #[must_use]
     pub fn is_opening(&self, peer: &Identity) -> bool {
         self.shared.table.by_identity(peer).is_some_and(|session| session.facade().is_none())
@@ -421,8 +421,8 @@ impl Sessions {
         CallError::Busy { peer: peer.clone() }
     }
 
-    /// The node server learns of the end before this returns, so that it does not take the next session of the
-    /// peer for a duplicate.
+    /// Ends a session and waits until the node server has noticed, so that it does not treat the peer's next
+    /// session as a duplicate.
     async fn end_and_wait(&self, session: &Arc<Session>, reason: DownReason) {
         self.shared.end(session, reason);
         if let Some(actor) = session.actor() {
@@ -431,12 +431,12 @@ impl Sessions {
     }
 }
 
-/// At least one millisecond: zero means that the time is over.
+/// Converts a timeout to at least one millisecond, because zero means that the deadline has passed.
 fn remaining_ms(timeout: Duration) -> u32 {
     u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
-/// Forgets a call however it ends.
+/// A guard that unregisters a call, however the call ends.
 struct EndCall<'a> {
     session: &'a Session,
     tag: u64,
@@ -448,7 +448,7 @@ impl Drop for EndCall<'_> {
     }
 }
 
-/// Ends a session that is not up when whoever attached it gives up.
+/// A guard that ends a session if `attach` returns or is cancelled before the session is up.
 struct CloseUnlessUp<'a> {
     shared: &'a Shared,
     session: &'a Session,

@@ -1,9 +1,9 @@
-//! A QUIC stream as ractor_cluster wants it, with a short cut for calls.
+//! Adapts a QUIC stream to ractor_cluster, with a fast path for calls.
 //!
-//! Between a call and its bytes ractor_cluster has four actors and a task at each end, and each handover may
-//! change threads. So frames of calls between facades are taken out of the stream before ractor_cluster sees
-//! them, and put into it beside ractor_cluster's own. Everything else (handshake, groups, pings, lives and
-//! deaths of actors) is ractor_cluster's, and the bytes on the wire are the same either way.
+//! ractor_cluster passes a call through four actors and a task at each end, and each step may switch threads.
+//! So incoming frames of calls between facades are taken out of the stream before ractor_cluster sees them,
+//! and outgoing ones are written alongside its own. ractor_cluster handles everything else (handshake,
+//! groups, pings, starts and stops of actors), and the bytes on the wire are the same either way.
 
 use std::io;
 use std::pin::Pin;
@@ -20,10 +20,10 @@ use super::lane::Lane;
 use super::sessions::{FRAME_OVERHEAD_MAX, Shared};
 use super::table::Session;
 
-/// One read takes at most this much out of the stream.
+/// Maximum number of bytes per read.
 const READ_LEN: usize = 4 * 1024;
 
-/// Reads in one go before other tasks get their turn.
+/// Number of consecutive reads before yielding to other tasks.
 const READS_PER_TURN: usize = 16;
 
 /// The two halves of a bidirectional QUIC stream; the sending one is the session's lane.
@@ -48,20 +48,20 @@ impl ClusterBidiStream for QuicStream {
         (Box::new(reader), Box::new(Writer { lane, backlog_max }))
     }
 
-    /// ractor_cluster hands this back with every event of the session: it is how they find their way here.
+    /// ractor_cluster passes this label back with every event, which identifies the session.
     fn peer_label(&self) -> Option<String> {
         Some(self.session.label.clone())
     }
 }
 
-/// What ractor_cluster writes to.
+/// The writer given to ractor_cluster.
 struct Writer {
     lane: Arc<Lane>,
     backlog_max: u64,
 }
 
 impl AsyncWrite for Writer {
-    /// Takes all or fails, so that frames of others never come between the parts of one.
+    /// Accepts all bytes or fails, so that no other frame is ever written into the middle of one.
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if !cluster_wire::are_whole_frames(bytes) {
             return Poll::Ready(Err(io::Error::other("ractor_cluster wrote a part of a frame")));
@@ -86,14 +86,14 @@ impl Drop for Writer {
     }
 }
 
-/// What ractor_cluster reads from.
+/// The reader given to ractor_cluster.
 struct Reader {
     recv: quinn::RecvStream,
     shared: Arc<Shared>,
     session: Arc<Session>,
-    /// Read, not looked at: at most one frame and one read.
+    /// Bytes read but not yet parsed: at most one frame and one read.
     input: BytesMut,
-    /// For ractor_cluster.
+    /// Bytes waiting to be read by ractor_cluster.
     output: BytesMut,
     chunk: Box<[u8; READ_LEN]>,
 }
@@ -121,12 +121,13 @@ impl AsyncRead for Reader {
 }
 
 impl Reader {
-    /// Takes whole frames out of the input: ours are dealt with, the others go to ractor_cluster.
+    /// Takes complete frames out of the input. Frames of calls are handled here; the others go to
+    /// ractor_cluster.
     fn sort_frames(&mut self) {
         let frame_max = (self.shared.limits.message_bytes_max + FRAME_OVERHEAD_MAX) as u64;
         while let Some(length) = cluster_wire::announced_len(&self.input) {
             if length > frame_max {
-                // ractor_cluster has the same limit and ends the session before it reads on.
+                // ractor_cluster has the same limit, and ends the session before it reads further.
                 let rest = self.input.split();
                 self.output.extend_from_slice(&rest);
                 return;
@@ -142,7 +143,7 @@ impl Reader {
         }
     }
 
-    /// Deals with a frame if it belongs to a call between facades.
+    /// Handles a frame if it belongs to a call between facades. Returns `true` in that case.
     fn take(&self, payload: &[u8]) -> bool {
         let own = self.shared.facade_pid();
         match cluster_wire::decode(payload) {

@@ -1,4 +1,4 @@
-//! Which sessions there are, found by handshake label and by identity.
+//! The table of sessions, indexed by handshake label and by identity.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -13,7 +13,7 @@ use super::cluster_wire::OWN_TAGS;
 use super::frame::Binding;
 use super::lane::Lane;
 
-/// Why a session ended.
+/// The reason why a session ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DownReason {
     /// Closed here, on request.
@@ -28,9 +28,9 @@ pub enum DownReason {
     /// The name in the handshake is not the one in the certificate.
     #[error("the peer calls itself {claimed:?}, but its certificate says {certified:?}")]
     WrongName {
-        /// What the handshake said, cut to 200 characters.
+        /// The name in the handshake, truncated to 200 characters.
         claimed: String,
-        /// What the certificate says.
+        /// The name in the certificate.
         certified: String,
     },
     /// The peer has no facade, or stopped it.
@@ -41,13 +41,13 @@ pub enum DownReason {
     HandshakeTimeout,
 }
 
-/// How far a session is.
+/// The lifecycle phase of a session.
 #[derive(Debug, Default)]
 pub(super) enum Phase {
-    /// Handshake under way; whoever attached it waits for the outcome.
+    /// The handshake is in progress; the caller of `attach` waits for the outcome.
     #[default]
     Opening,
-    /// Name checked; requests from the peer are taken, its facade is not known yet.
+    /// The peer's name is verified and its requests are accepted, but its facade is not known yet.
     Named,
     /// Open, with the peer's facade.
     Up(ActorCell),
@@ -55,7 +55,7 @@ pub(super) enum Phase {
     Closed,
 }
 
-/// What a session was when it was closed.
+/// The phase that a session was in when it was closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Closed {
     /// Closed already.
@@ -75,7 +75,7 @@ pub(super) struct Session {
     pub(super) calls_out: Arc<Semaphore>,
     pub(super) calls_in: Arc<Semaphore>,
     pub(super) lane: Arc<Lane>,
-    /// Calls to the peer by tag, each with whoever waits for its answer; cleared when the session ends.
+    /// Pending calls to the peer by tag, each with the channel for its answer. Cleared when the session ends.
     calls: Mutex<HashMap<u64, oneshot::Sender<Vec<u8>>>>,
     next_tag: AtomicU64,
     phase: Mutex<Phase>,
@@ -124,16 +124,16 @@ impl Session {
         }
     }
 
-    /// Whether requests with this session's binding are taken.
+    /// Returns `true` if requests with this session's binding are accepted.
     pub(super) fn takes_requests(&self) -> bool {
         matches!(&*lock(&self.phase), Phase::Named | Phase::Up(_))
     }
 
-    /// Begins a call: a tag for it, and where its answer comes. `None` if the session is not up.
+    /// Registers a call, and returns its tag and the receiver of its answer. `None` if the session is not up.
     pub(super) fn begin_call(&self) -> Option<(u64, oneshot::Receiver<Vec<u8>>)> {
         let (sender, receiver) = oneshot::channel();
         let tag = self.next_tag.fetch_add(1, Relaxed);
-        // Held so that the session cannot be closed between the look and the entry.
+        // Hold the lock so that the session cannot be closed between the check and the insert.
         let phase = lock(&self.phase);
         if !matches!(*phase, Phase::Up(_)) {
             return None;
@@ -142,12 +142,12 @@ impl Session {
         Some((tag, receiver))
     }
 
-    /// Forgets a call, answered or not.
+    /// Unregisters a call, answered or not.
     pub(super) fn end_call(&self, tag: u64) {
         lock(&self.calls).remove(&tag);
     }
 
-    /// Gives an answer to whoever waits for it; late ones go nowhere.
+    /// Delivers an answer to the waiting caller. Late answers are dropped.
     pub(super) fn answer_call(&self, tag: u64, answer: Vec<u8>) {
         if let Some(waiting) = lock(&self.calls).remove(&tag) {
             // The caller may just have given up.
@@ -185,7 +185,7 @@ impl Session {
         true
     }
 
-    /// Closes it for `reason`, unless it has been for another, and stops ractor_cluster's actor.
+    /// Closes the session for `reason`, unless it is already closed, and stops ractor_cluster's actor.
     pub(super) fn close(&self, reason: DownReason) -> Closed {
         let mut phase = lock(&self.phase);
         let closed = match *phase {
@@ -204,7 +204,7 @@ impl Session {
 
     fn tell_outcome(&self, outcome: Result<(), DownReason>) {
         if let Some(opened) = lock(&self.opened).take() {
-            // Whoever attached it may have stopped waiting.
+            // The caller of `attach` may have stopped waiting.
             let _ = opened.send(outcome);
         }
     }
@@ -230,8 +230,8 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Adds a session; the newest of an identity is the one found by it. False, and nothing added, at the limit
-    /// or if the binding is in use.
+    /// Adds a session; lookup by identity finds the newest one. Returns `false`, and adds nothing, at the
+    /// limit or if the binding is in use.
     pub(super) fn insert(&self, session: &Arc<Session>, sessions_max: usize) -> bool {
         let mut indexes = self.write();
         if indexes.by_label.len() >= sessions_max || indexes.bindings.contains(&session.binding) {
@@ -276,7 +276,7 @@ impl Table {
     }
 }
 
-/// Nothing panics while it holds these locks, and what they guard is valid at every moment.
+/// Ignores poisoning: no code panics while holding these locks, and the guarded data is always valid.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,7 @@
 //! Actor sessions between real processes.
 //!
-//! ractor's registries are global, so each node is a process: this test binary starts itself anew as a peer
-//! (`peer_process` below) and directs two of them by lines of text, like a play.
+//! ractor's registries are global, so each node needs its own process. This test binary starts itself as a
+//! peer (`peer_process` below) and controls two such peers with text commands.
 #![allow(clippy::unwrap_used)]
 
 #[path = "sessions/peer.rs"]
@@ -11,7 +11,7 @@ mod stage;
 
 use stage::Stage;
 
-/// Not a test of its own: what the processes of the others run.
+/// Not a real test: the entry point of the peer processes that the other tests start.
 #[test]
 #[ignore = "started by the other tests, with an environment of theirs"]
 fn peer_process() {
@@ -52,13 +52,13 @@ fn binding_of_another_connection_is_refused_and_counted() {
     assert_eq!(ann.ask("forge bob 01 00000000000000000000000000000000 00001388 echo:me"), "raw 01");
     assert!(bob.counters().contains("refused_unknown_binding: 1"));
     assert!(bob.counters().contains("handled_in: 0"));
-    // A live binding of bob's, but with somebody else: it speaks for nobody over ann's connection.
+    // A live binding between bob and cid is not valid on ann's connection.
     let mut cid = stage.peer("cid");
     cid.dial(&mut bob);
     assert!(cid.ask("call bob 5000 echo:x").starts_with("answer cid said"));
     let binding = cid.ask("binding bob");
     assert_eq!(ann.ask(&format!("forge bob 01 {binding} 00001388 echo:me")), "raw 01");
-    // Once the session is gone its binding is worth nothing either.
+    // The binding is not valid after its session has ended either.
     cid.kill();
     bob.expect("event Down cid");
     assert_eq!(ann.ask(&format!("forge bob 01 {binding} 00001388 echo:me")), "raw 01");
@@ -72,7 +72,7 @@ fn peer_that_joins_the_group_of_another_gets_none_of_its_calls() {
     eve.dial(&mut bob);
     assert_eq!(eve.ask("pose-as ann"), "posed");
     assert!(eve.ask("call bob 5000 echo:x").starts_with("answer"), "bob has heard of it by now");
-    // Which member of a group comes first is chance: more than once.
+    // The order of a group's members is arbitrary, so repeat the check.
     for round in 0..8 {
         ann.dial(&mut bob);
         let answer = bob.ask("call ann 5000 echo:x");
@@ -171,7 +171,7 @@ fn killed_peer_fails_short_calls_within_their_timeout() {
     let (mut ann, mut bob) = Stage::new().pair();
     ann.dial(&mut bob);
     bob.kill();
-    // Shorter than the connection's idle timeout: nobody knows yet that bob is dead.
+    // The timeout is shorter than the connection's idle timeout, so ann does not know yet that bob is dead.
     assert_eq!(ann.ask("call bob 50 echo:x"), "error Timeout");
     ann.expect("event Down bob Lost");
 }

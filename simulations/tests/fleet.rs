@@ -1,4 +1,5 @@
-//! Whole fleets under faults keep every promise, the same seed is the same run, and planted defects are found.
+//! Fleet simulation tests: invariants hold under faults, the same seed gives the same run, and planted
+//! defects are found.
 
 use std::ops::Range;
 use std::process::Command;
@@ -24,7 +25,7 @@ fn fleets_under_chaos_keep_every_promise() {
     assert!(counts.moves > 0 && counts.takeovers > 0);
 }
 
-/// Chaos draws a cut of that length too seldom for a few seeds to be sure of one.
+/// The `chaos` scenario draws such a long cut too seldom for a few seeds to be sure to include one.
 #[test]
 fn clusters_cut_off_beyond_lost_after_have_two_copies_brought_back_to_one() {
     let text = "
@@ -57,7 +58,7 @@ fn fleets_of_two_dozen_seeds_under_chaos_keep_every_promise() {
     assert!(counts.moves > 0 && counts.takeovers > 0 && counts.reconciled > 0);
 }
 
-/// Plays `seeds` twice, and `looked_at` with samples taken and without.
+/// Runs `seeds` twice and compares the results. Also runs `sampled_seed` with and without sampling.
 fn are_the_same_when_played_again(seeds: Range<u64>, looked_at: u64) {
     let chaos = scenario("chaos");
     let one = run_seeds(&chaos, seeds.clone(), 1, Playing::default(), &|_| {}).unwrap();
@@ -80,14 +81,14 @@ fn fleets_of_more_seeds_played_again_are_the_same_to_the_byte() {
     are_the_same_when_played_again(3..7, 5);
 }
 
-/// Surroundings that a run must not depend on.
+/// Environment variables that a run must not depend on.
 const SURROUNDINGS: [(&str, &str); 4] =
     [("LANG", "tr_TR.UTF-8"), ("TZ", "Pacific/Apia"), ("RAYON_NUM_THREADS", "1"), ("HOME", "/")];
 
-/// The seed whose digest a process started by [`is_the_same_in`] tells.
+/// The variable with the seed whose digest a process started by [`is_the_same_in`] prints.
 const DIGEST_OF: &str = "CODECO_FLEET_DIGEST_OF";
 
-/// Plays a seed here and in a process of its own, which has only `surroundings` in its environment.
+/// Runs a seed here and in a child process that has only the given environment, and compares the digests.
 fn is_the_same_in(surroundings: &[(&str, &str)]) {
     let here = run(&scenario("chaos"), 2, Playing::default()).unwrap().digest;
     let mut command = Command::new(std::env::current_exe().unwrap());
@@ -127,7 +128,7 @@ fn planted_ledger_that_forgets_to_sync_is_found_and_shrunk_to_a_replay() {
     let shrunk = shrink(&chaos, &failure, playing).unwrap();
     let before = written_out(&chaos, failure.seed);
     assert!(shrunk.scenario.acts.len() * 4 < before.acts.len(), "{:?}", shrunk.scenario.acts);
-    // It is read back from its file, and fails in the same way.
+    // The shrunk scenario can be read back from TOML and fails in the same way.
     let read = Scenario::parse("shrunk", &shrunk.scenario.to_toml().unwrap()).unwrap();
     assert_eq!(read, shrunk.scenario);
     let again = run(&read, failure.seed, playing).unwrap_err();
@@ -135,7 +136,7 @@ fn planted_ledger_that_forgets_to_sync_is_found_and_shrunk_to_a_replay() {
     assert!(run(&read, failure.seed, Playing::default()).is_ok(), "without the defect it holds");
 }
 
-/// Tells what it has found with `-- --include-ignored --nocapture`.
+/// Run with `-- --include-ignored --nocapture` to print the findings.
 #[test]
 #[ignore = "long tier: .ci/run long"]
 fn long_planted_defects_are_each_found_within_two_hundred_seeds_and_shrunk() {

@@ -1,11 +1,11 @@
-//! What is known of a few runs, so that nobody changes behaviour unseen: their digests, and the seeds that find planted
-//! defects. A change that is meant to change them is followed by
+//! Golden results that detect unintended changes of behaviour: the digests of a few runs, and the seeds that
+//! find planted defects. After an intended change, run
 //!
 //! ```sh
 //! CODECO_RENEW_GOLDEN=1 cargo test --release -p codeco-simulations --test simulator golden -- --include-ignored
 //! ```
 //!
-//! which writes `golden.toml` anew, within minutes.
+//! This rewrites `golden.toml` within minutes.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 const HEAD: &str = "# Written by `CODECO_RENEW_GOLDEN=1 cargo test --release -p codeco-simulations --test simulator golden -- --include-ignored`.\n\n";
 
-/// Runs whose digests are kept.
+/// The runs whose digests are stored.
 const RUNS: [(&str, u64); 2] = [("calm", 1), ("chaos", 1)];
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ struct Found {
     seed: u64,
 }
 
-/// The promise that each defect breaks first.
+/// Returns the start of the message of the invariant that a defect violates first.
 fn broken_by(defect: Planted) -> &'static str {
     match defect {
         Planted::LedgerForgetsToSync => "journal: what was promised",
@@ -69,7 +69,7 @@ fn played() -> Vec<Run> {
     RUNS.into_iter().map(play).collect()
 }
 
-/// Looks for the first seed that finds `defect` by the promise it breaks, and holds without it.
+/// Returns the first seed that violates the expected invariant with `defect` and passes without it.
 fn find(defect: Planted) -> Found {
     let (chaos, playing) = (scenario("chaos"), Playing { planted: Some(defect), ..Playing::default() });
     let mut next = 0;

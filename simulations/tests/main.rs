@@ -1,8 +1,8 @@
-//! Whole fleets, memberships and schedules of faults, played in virtual time.
+//! Tests of whole fleets, membership and fault schedules, in virtual time.
 //!
-//! One program for all of them, because each would link the whole simulator. A part is chosen by its name:
-//! `cargo test -p codeco-simulations --test simulator golden`. Tests of the full tier are left out unless asked for with
-//! `-- --include-ignored`, which needs `--release` to end soon.
+//! They share one test binary, because each would link the whole simulator. Select a part by name:
+//! `cargo test -p codeco-simulations --test simulator golden`. Tests of the full tier run only with
+//! `-- --include-ignored`, and need `--release` to finish quickly.
 #![allow(clippy::unwrap_used)]
 
 mod fleet;

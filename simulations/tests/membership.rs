@@ -1,12 +1,13 @@
-//! What the membership promises, played for several seeds and sizes.
+//! Checks the guarantees of the membership protocol for several seeds and cluster sizes.
 
 use codeco_membership::RingConfig;
 use codeco_simulations::membership::{CHURN, Effort, Row, run};
 
-/// More of it: `cargo run --release -p codeco-simulations --bin membership -- --nodes 10,100,1000`.
+/// For longer runs: `cargo run --release -p codeco-simulations --bin membership -- --nodes 10,100,1000`.
 const EFFORT: Effort = Effort { kills: 4, minutes: 1 };
 
-/// Period, window and grace one after the other, and some time for the news to spread: no kill may take longer.
+/// Returns the time within which every kill must be detected: period, window and grace, plus time for
+/// dissemination.
 fn bound(config: RingConfig) -> f64 {
     let micros = config.period.0 + config.window.0 + config.grace.0;
     #[allow(clippy::cast_precision_loss)]

@@ -1,13 +1,13 @@
-//! Each rule of `codeco_placement::rules` is needed: without it one of the first thousand schedules breaks a promise, and with
-//! it the same schedule does not. `--nocapture` tells the stories.
+//! Shows that each rule of `codeco_placement::rules` is needed. Without the rule, one of the first thousand
+//! schedules violates an invariant; with it, the same schedule passes. `--nocapture` prints the failures.
 #![cfg(debug_assertions)]
 
 use codeco_placement::rules::Rule;
 use codeco_simulations::Invariant;
 use codeco_simulations::schedules::{Chore, run};
 
-/// The search begins at `first` and goes round. A seed that is known to break the promise saves seconds there; any other
-/// gives the same verdict.
+/// Asserts that a rule is needed. The search starts at seed `first` and wraps around. A seed known to fail
+/// saves seconds; any other start gives the same result.
 fn is_needed(rule: Rule, chore: Chore, promise: Invariant, first: u64) {
     let seeds = (first..1_000).chain(0..first).filter(|seed| Chore::of(*seed) == Some(chore));
     let mut failures = seeds.filter_map(|seed| rule.left_out(|| run(seed, false)).err());

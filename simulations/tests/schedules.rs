@@ -1,4 +1,4 @@
-//! Schedules of faults: some in every test run, many more through the binary of the same name.
+//! Runs some fault schedules in every test run. The `schedules` binary runs many more.
 
 use codeco_simulations::schedules::{run, run_seeds};
 
@@ -8,7 +8,7 @@ fn schedules_of_a_hundred_seeds_break_no_invariant_and_meet_every_fault() {
     assert_eq!(batch.counts.missing(), Vec::<&str>::new(), "nothing is proven about what never happened");
 }
 
-/// Each of them has shown a fault that is rarer than one in a thousand.
+/// Each of these seeds has exposed a bug that shows in fewer than one schedule in a thousand.
 #[test]
 fn schedules_with_rare_meetings_of_chores_and_faults_break_no_invariant() {
     for seed in [

@@ -1,5 +1,5 @@
-//! The six use cases, each with the manifest of its example and the faults it lives with, are within what they are judged by;
-//! where that is made impossible, the run fails and says so.
+//! The six use cases meet their KPIs, each with its example manifest and its typical faults. If a KPI cannot
+//! be met, the run fails and names it.
 
 use std::ops::Range;
 

@@ -1,12 +1,19 @@
-//! Simulated annealing: random steps, of which those that cost more are taken the more seldom the colder it is (Kirkpatrick,
-//! Gelatt & Vecchi, «Optimization by Simulated Annealing», 1983).
+//! Simulated annealing: takes random steps, and accepts those that increase the cost less often as the
+//! temperature falls (Kirkpatrick, Gelatt & Vecchi, «Optimization by Simulated Annealing», 1983).
 //!
-//! Six kinds of steps: a replica moves; two replicas change places; a replica moves to a full node, from which others leave
-//! for elsewhere; a replica moves, and others take its place; a few replicas move together that rules connect; all replicas
-//! of a node move. The first two are looked at in the order of what it costs to know: whether there is room, what loads and
-//! distances cost, whether the temperature allows it, and only then the rules of services. Once loads are nearly as good as
-//! they can be, more steps lead home.
-// Numbers of replicas and nodes are u32 where they are kept, usize where they index.
+//! There are six kinds of step:
+//!
+//! - shift: one replica moves;
+//! - swap: two replicas exchange nodes;
+//! - make room: a replica moves to a full node, and others leave it;
+//! - refill: a replica moves, and others take its place;
+//! - group: a few replicas that rules connect move together;
+//! - whole node: all replicas of a node move.
+//!
+//! Shifts and swaps run their cheapest checks first: capacity, load and distance costs, the temperature, and
+//! only then the service rules. Once loads are nearly optimal, more steps return replicas to their origin,
+//! the node they were on before the search.
+// Replica and node numbers are stored as u32, and used as usize for indexing.
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
 mod homeward;
@@ -24,51 +31,58 @@ use super::tables::Tables;
 use homeward::Near;
 use targets::Targets;
 
-/// Of 256 steps, the first move a few replicas together if rules connect services, those up to here make room for one,
+/// Weight of group steps, out of 256; they are taken only if rules connect services.
 const KINS: u8 = 5;
 const ROOMS: u8 = 20;
-/// and those up to here move one. The others swap two.
+/// Out of 256, the share of group, make-room and shift steps together. The rest are swaps.
 const MOVES: u8 = 115;
-/// Of 256 that make room for a replica, those that fill the place it leaves instead, if it has room already.
+/// Out of 256 make-room steps, the number that become refills if the replica already fits.
 const REFILLS: u8 = 64;
-/// Where few replicas talk to each other, more of the first kind: so many times more as this number has of them.
+/// Boosts group steps in small problems with channels: their weight is multiplied by 1 + this / replicas.
 const KINS_FEW: usize = 256;
-/// Most replicas that move together.
+/// Maximum number of replicas in a group step.
 const KIN: usize = 6;
-/// Of 256 steps, those that take a replica by size, and those that take one from a costly node; the others take any.
+/// Out of 256 steps, the number that pick a replica by size, and from a costly node. The rest pick uniformly.
 const LARGE: u8 = 64;
 const COSTLY: u8 = 64;
-/// Of 256 replicas that are away, those that are sent home rather than anywhere. What stays behind on disks of those that
-/// have moved blocks a node until they are back, and almost no random target is their home.
+/// Out of 256 displaced replicas, the number sent back to their origin, with and without transient resources.
+/// A moved replica's transient resources block its origin until it returns, and a random target is almost
+/// never the origin.
 const HOMEWARD_LEAVING: u8 = 251;
 const HOMEWARD: u8 = 26;
-/// The same once loads are nearly as good as they can be: sent to where they are nearer to their home.
+/// Out of 256 displaced replicas, the number sent nearer to their origin once loads are nearly optimal.
 const NEARER: u8 = 128;
-/// What leaving home costs beside, in temperatures. A replica has one home and many other nodes, so that chance alone leads many
-/// away: a toll prevents that. Where something stays behind, they would leave no room for those that should go, and it is as
-/// much as a replica takes of a mean node's room for those that come, but at most this. For where the largest are counts most,
-/// and if they pay more, they stay at home until it is too cold to move them.
+/// Maximum toll: an extra cost for leaving the origin, as a multiple of the temperature.
+///
+/// A replica has one origin and many other nodes, so without a toll chance alone would displace many. With
+/// transient resources they would then use up the room of the replicas that should move. In that case the
+/// toll is the replica's share of an average node's free room, capped at this value. The cap exists because
+/// the largest replicas matter most, and a higher toll would hold them at their origin until it is too cold
+/// to move them.
 const TOLL_MOST: f32 = 1.0;
-/// Nodes, or partners, looked at until there is room: most are full, and to see that costs little.
+/// Number of nodes or swap partners sampled to find one with room. Most are full, and checking that is cheap.
 const LOOKS: usize = 8;
-/// Tickets of each replica in the lottery by size, on average.
+/// Average number of entries per replica in the size-weighted lottery.
 const TICKETS: usize = 8;
-/// The most of them, so that they stay in a near cache: of more replicas, only the larger ones are sure to have any.
+/// Maximum number of lottery entries, to stay in a fast CPU cache. With many replicas only the larger ones
+/// are sure to have one.
 const TICKETS_MAX: usize = 1 << 14;
-/// Different chances that a step which costs more is taken, by their logarithms.
+/// Size of the precomputed table of acceptance thresholds (logarithms of probabilities).
 const CHANCES: u64 = 1_024;
-/// Steps of one kind in a row: a processor loses much time where it cannot guess what comes next.
+/// Number of consecutive steps of one kind, which avoids branch mispredictions.
 const ROW: u32 = 8;
 
-/// Temperatures to begin with, as a share of the mean size of replicas, and to end with, as a share of that size by their
-/// number.
+/// Initial temperature, as a share of the mean replica size; and final temperature, as a share of that size
+/// divided by the number of replicas.
 const HOT: f64 = 0.5;
 const COLD: f64 = 1.0;
-/// The same for few replicas.
+/// Cap on the final temperature, as a share of the mean replica size; it applies when there are few replicas.
 const COLDEST: f64 = 0.001;
-/// Both where more counts than loads, as shares of what a random step changes.
+/// Initial and final temperature if there are costs other than loads, as shares of a random step's cost
+/// change.
 const CHANGES: (f64, f64) = (0.3, 0.03);
-/// Of 256 steps, those that move whole nodes with a single replica each. With more they take longer, and are fewer.
+/// Out of 256 steps, the number that move whole nodes if each has one replica. With more replicas such steps
+/// are slower, and rarer.
 const NODES: usize = 160;
 const NODES_MOST: usize = 16;
 
@@ -76,58 +90,62 @@ const NODES_MOST: usize = 16;
 pub(super) trait Walk: Send {
     /// Takes steps at a temperature, in units of cost.
     fn advance(&mut self, steps: u32, temperature: f64);
-    /// The best placement seen, and what it costs.
+    /// Returns the best placement seen, and its cost.
     fn best(&self) -> (&[u32], u64);
-    /// What the placement costs that the walk has come to.
+    /// Returns the cost of the current placement.
     fn cost(&self) -> f64;
-    /// Whether loads are nearly as good as they can be, and nothing else counts but moves: then more steps lead home.
+    /// Returns `true` once loads are nearly optimal and only move costs remain. From then on more steps lead
+    /// back to the origins.
     fn settle(&mut self) -> bool;
-    /// Temperatures at which a run should begin, and end.
+    /// Returns the initial and final temperature of a run.
     fn temperatures(&self) -> (f64, f64);
-    /// Where the walk has come to, by the problem's numbers.
+    /// Writes the current placement, indexed by the problem's replica numbers.
     fn write(&self, placement: &mut Vec<u32>);
-    /// Goes on from a placement that another walk through the same problem has come to, or from where everything was before
-    /// the search, but remembers the best.
+    /// Continues from another walk's placement of the same problem, or from the initial placement if `None`.
+    /// Keeps the best placement seen.
     fn resume(&mut self, placement: Option<&[u32]>);
-    /// Whether replicas are to leave some of the nodes that cost most because they run. Which, changes each time.
+    /// Turns on or off the penalty that empties some of the nodes with the highest idle cost. Each time
+    /// different nodes are chosen.
     fn drain(&mut self, drains: bool);
 }
 
 pub(super) struct Annealing<const W: usize> {
     state: State<W>,
     rng: Rng,
-    /// Replicas from large to small, and where each of them stands.
+    /// Replicas in descending order of size, and each replica's position in that order.
     by_size: Vec<u32>,
     ranks: Vec<u32>,
-    /// Replicas, each as often as the root of its size says. A power of two.
+    /// Each replica, repeated in proportion to the square root of its size. The length is a power of two.
     lottery: Vec<u32>,
-    /// Negative logarithms of evenly spread chances.
+    /// Negative logarithms of evenly spaced probabilities.
     chances: Vec<f32>,
-    /// Bits in the number of replicas.
+    /// Base-2 logarithm of the number of replicas.
     doublings: u32,
     homeward: u8,
     kins: u8,
     /// See [`NODES`].
     wholes: u8,
-    /// Whether a replica that moves leaves something behind.
+    /// True if the problem has transient resources.
     leaving: bool,
     targets: Targets,
-    /// See [`TOLL_MOST`]: of each replica, in temperatures, and what a temperature is at present.
+    /// Each replica's toll as a multiple of the temperature (see [`TOLL_MOST`]), and the temperature it is
+    /// multiplied by.
     tolls: Vec<f32>,
     toll: f32,
-    /// Where a run begins and ends.
+    /// Initial and final temperature of a run.
     temperatures: (f64, f64),
     best: Vec<u32>,
     best_cost: i64,
-    /// Where the replicas of a step come from.
+    /// Undo log of the current step: each moved replica and its previous node.
     moved: Vec<(u32, u32)>,
-    /// Nodes that cost most because they run, from which one is taken in turn to be emptied; and whether one is now.
+    /// The nodes with the highest idle cost, the index of the one to empty, and `true` while one is being
+    /// emptied.
     costly: Vec<u32>,
     turn: usize,
     drains: bool,
-    /// Nodes that cost more above their least than the mean when they were last looked at.
+    /// Nodes whose excess cost was above the mean at the last check.
     above_mean: Vec<u32>,
-    /// See [`Walk::settle`], and the least that loads and leftovers can cost.
+    /// The result of [`Walk::settle`], and the lower bound on load and balance costs.
     settles: bool,
     least: i64,
     near: Near,
@@ -149,7 +167,7 @@ impl<const W: usize> Annealing<W> {
         let leaving = problem.resources.iter().any(|resource| resource.transient);
         let has_rules =
             problem.services.iter().any(|service| service.zones_min > 1 || !service.needs.is_empty());
-        // Those that move together are on a node before others have left it: more than there is must be countable, too.
+        // A group step overfills nodes temporarily, and those amounts must not overflow.
         let most = problem.nodes.iter().flat_map(|node| &node.capacity).max().copied().unwrap_or(0) as usize;
         let can_overfill = most * (KIN + 2) <= i32::MAX as usize;
         let state = State::new(tables);
@@ -170,7 +188,8 @@ impl<const W: usize> Annealing<W> {
             doublings: sizes.len().max(2).ilog2(),
             chances: (0..CHANCES).map(|at| -((at as f32 + 0.5) / CHANCES as f32).ln()).collect(),
             homeward: if leaving { HOMEWARD_LEAVING } else { HOMEWARD },
-            // Of a few replicas on full nodes, several must often move at once; of many, hardly ever, but for channels.
+            // With few replicas on full nodes, several must often move at once. With many that is rare,
+            // unless they have channels.
             kins: match (has_rules, problem.channels.is_empty()) {
                 _ if !can_overfill => 0,
                 (_, false) => KINS * (1 + KINS_FEW / sizes.len().max(64)) as u8,
@@ -270,14 +289,14 @@ impl<const W: usize> Annealing<W> {
         self.above_mean.extend((0..nodes as u32).filter(|node| state.excess(*node as usize) > mean));
     }
 
-    /// What is asked of a replica for leaving its home, and given back when it returns.
+    /// Returns the toll for a move: positive when a replica leaves its origin, and refunded when it returns.
     #[inline(always)]
     fn toll(&self, replica: usize, from: usize, to: usize) -> i64 {
         let home = self.state.home(replica);
         (self.toll * self.tolls[replica]) as i64 * (i64::from(to != home) - i64::from(from != home))
     }
 
-    /// Some node that could have a replica.
+    /// Returns a random node that could hold the replica.
     #[inline(always)]
     fn target(&mut self, replica: usize) -> usize {
         let few = self.targets.of(replica).len();
@@ -285,7 +304,7 @@ impl<const W: usize> Annealing<W> {
         if few == 0 { at } else { self.targets.of(replica)[at] as usize }
     }
 
-    /// The same, of those that have room as they are.
+    /// Returns a random node that has room for the replica now, if sampling finds one.
     #[inline(always)]
     fn target_with_room(&mut self, replica: usize) -> Option<usize> {
         (0..LOOKS).find_map(|_| {
@@ -313,7 +332,8 @@ impl<const W: usize> Annealing<W> {
         self.below(self.ranks.len())
     }
 
-    /// A node that costs more than most; or any that costs more than the mean, so that a single bad one is not overlooked.
+    /// Returns the costlier of two random nodes. With `above_mean`, returns any node above the mean, so that
+    /// a single bad node is not missed.
     #[inline(always)]
     fn costly_node(&mut self, above_mean: bool) -> usize {
         if above_mean && !self.above_mean.is_empty() {
@@ -331,8 +351,8 @@ impl<const W: usize> Annealing<W> {
         self.state.on(node).get(at).map(|replica| *replica as usize)
     }
 
-    /// Whom a replica changes places with: somebody at its home, or on one of a few nodes that could have it, or of much the
-    /// same size.
+    /// Picks a swap partner: a replica on this one's origin, on one of its few possible targets, or of
+    /// similar size.
     #[inline(always)]
     fn partner(&mut self, replica: usize, at_home: bool) -> Option<usize> {
         if at_home {
@@ -342,7 +362,7 @@ impl<const W: usize> Annealing<W> {
             let there = self.target(replica);
             return self.any_on(there);
         }
-        // Distances in rank from one to all, each doubling of them as often as the next.
+        // The distance in rank is log-uniform between one and the number of replicas.
         let dice = self.rng.u64(..);
         let doubling = ((dice >> 32) * u64::from(self.doublings)) >> 32;
         let distance = (1 << doubling) + (dice as usize >> 1 & ((1 << doubling) - 1));
@@ -351,7 +371,8 @@ impl<const W: usize> Annealing<W> {
         self.by_size.get(other).map(|other| *other as usize)
     }
 
-    /// A few replicas move that could not go alone: rules connect them, or one has to leave for another.
+    /// Moves a few replicas that cannot move alone, because rules connect them or one must make room for
+    /// another.
     fn move_kin(&mut self, replica: usize, limit: i64) {
         let before = self.state.cost();
         self.moved.clear();
@@ -369,14 +390,14 @@ impl<const W: usize> Annealing<W> {
         self.settle(is_possible, before, limit);
     }
 
-    /// A node for a replica that has to go.
+    /// Returns a target for a replica that must move: its origin or a random node.
     fn anywhere(&mut self, replica: usize) -> usize {
         let home = self.state.home(replica);
         let is_homeward = home != self.state.at(replica) && self.rng.u8(..) < self.homeward;
         if is_homeward { home } else { self.target(replica) }
     }
 
-    /// A part of a step: whether there is room for a replica, which then has moved.
+    /// Moves a replica as part of a larger step, if it fits and is allowed. Returns `true` if it moved.
     fn try_apply(&mut self, replica: usize, to: usize) -> bool {
         let is_possible = self.state.fits(replica, to) && !self.state.is_barred(replica, to);
         if is_possible {
@@ -386,7 +407,7 @@ impl<const W: usize> Annealing<W> {
         is_possible
     }
 
-    /// Keeps what has moved if it is all of a step and allowed, or takes it back.
+    /// Keeps the moves of a step if it is complete, valid and within `limit`; otherwise undoes them.
     fn settle(&mut self, is_done: bool, before: i64, limit: i64) {
         let state = &self.state;
         let keeps = |(moved, from): &(u32, u32)| state.keeps_rules(*moved as usize, *from as usize);
@@ -408,11 +429,12 @@ impl<const W: usize> Walk for Annealing<W> {
         if self.ranks.is_empty() {
             return;
         }
-        // Where more counts than loads, far fewer are away for no reason, and whole nodes must be able to move.
+        // No toll if there are costs other than loads: far fewer replicas are displaced needlessly, and whole
+        // nodes must be able to move.
         let has_toll = !self.state.has_more_than_loads();
         self.toll = if has_toll { temperature as f32 } else { 0.0 };
         self.note_nodes_above_mean();
-        // With the vector instructions that this processor has.
+        // Use the SIMD instructions of this CPU.
         pulp::Arch::new().dispatch(|| self.steps(steps, temperature));
         if !self.drains && self.state.cost() < self.best_cost {
             self.best_cost = self.state.cost();
@@ -460,8 +482,8 @@ impl<const W: usize> Walk for Annealing<W> {
     }
 }
 
-/// What a random shift changes the cost by, on average, where more counts than loads: a temperature taken from the sizes of
-/// replicas alone would know nothing of delays and power.
+/// Returns the mean cost change of a random shift, if there are costs other than loads. A temperature based
+/// only on replica sizes would ignore delays and power.
 fn mean_change<const W: usize>(state: &State<W>) -> f64 {
     const PROBES: usize = 256;
     if !state.has_more_than_loads() || state.replicas() == 0 {
@@ -475,7 +497,7 @@ fn mean_change<const W: usize>(state: &State<W>) -> f64 {
     (0..PROBES).map(change).sum::<f64>() / PROBES as f64
 }
 
-/// Random bits, of which each decision of a step takes its own.
+/// Random bits for one step; each decision uses its own part.
 #[derive(Clone, Copy)]
 struct Dice(u64);
 
@@ -491,7 +513,7 @@ impl Dice {
     }
 }
 
-/// Numbers, each as often as the root of its size says.
+/// Returns a table in which each index appears in proportion to the square root of its size.
 fn lottery(sizes: &[f64]) -> Vec<u32> {
     let tickets = (sizes.len() * TICKETS).next_power_of_two().min(TICKETS_MAX);
     let all: f64 = sizes.iter().map(|size| size.sqrt()).sum();

@@ -1,4 +1,5 @@
-//! What replicas cost, and forbid, by each other's places: delays of channels, and several of a service on one node.
+//! Costs and constraints between pairs of replicas: channel delays, and replicas of one service on the same
+//! node.
 
 use super::problem::Problem;
 use super::tables::Tables;
@@ -9,7 +10,7 @@ struct End {
     service: u32,
     weight: u32,
     delay_max: u32,
-    /// What each unit of delay above the first of these costs beside.
+    /// A delay threshold, and the extra cost per unit of delay above it.
     late: (u32, u32),
 }
 
@@ -21,18 +22,18 @@ impl End {
     }
 }
 
-/// See the module.
+/// Lookup tables for the pairwise costs and constraints of a problem.
 pub(super) struct Bonds {
-    /// Of each service.
+    /// The channel ends of each service.
     ends: Vec<Vec<End>>,
     together: Vec<u32>,
     beside_max: Vec<u32>,
     barred: Vec<Vec<bool>>,
     delays: Vec<u32>,
     nodes: usize,
-    /// Whether any costs anything: most problems of packing have none.
+    /// True if there is any pairwise cost; most packing problems have none.
     pub(super) count: bool,
-    /// Whether any keeps a service from a node.
+    /// True if any constraint can keep a service off a node.
     pub(super) forbid: bool,
 }
 
@@ -72,7 +73,7 @@ impl Bonds {
         self.delays[one * self.nodes + other]
     }
 
-    /// What a replica costs on a node, with all others where they are.
+    /// Returns a replica's pairwise cost on `node`, with all other replicas where they are.
     pub(super) fn cost<const W: usize>(
         &self,
         tables: &Tables<W>,
@@ -97,7 +98,7 @@ impl Bonds {
         cost.cast_signed()
     }
 
-    /// What is counted wrongly when two replicas change places and each is looked at as if the other stayed.
+    /// Returns the correction for a swap whose two moves were each costed as if the other replica stayed.
     pub(super) fn between<const W: usize>(
         &self,
         tables: &Tables<W>,
@@ -112,19 +113,19 @@ impl Bonds {
         2 * ends.map(|end| end.cost(self.delay(here, there)).cast_signed()).sum::<i64>()
     }
 
-    /// Whether a service may not have a node at all.
+    /// Returns `true` if the service is not allowed on the node.
     #[inline(always)]
     pub(super) fn is_barred(&self, service: u32, node: usize) -> bool {
         self.barred[service as usize].get(node) == Some(&true)
     }
 
-    /// Others of a service that may be beside one on a node.
+    /// Returns the maximum number of other replicas of the service that may share a node with one.
     #[inline(always)]
     pub(super) fn beside_max(&self, service: u32) -> u32 {
         self.beside_max[service as usize]
     }
 
-    /// Whether a replica would be near enough to all it talks to.
+    /// Returns `true` if a replica of `service` on `node` would meet all its channels' delay limits.
     #[inline(always)]
     pub(super) fn is_near<const W: usize>(
         &self,

@@ -1,27 +1,27 @@
-//! Judges a placement by the rules as they are written, from the problem alone. It shares no code with the search, which
-//! keeps running totals: each is wrong in its own way, if at all.
+//! Verifies a placement and computes its cost directly from the problem. It shares no code with the search,
+//! which keeps running totals, so the two are unlikely to have the same bug.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::problem::Problem;
 
-/// What a placement costs, by cause.
+/// The cost of a placement, by term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Costs {
-    /// Load above what is safe.
+    /// Load above the safe capacity.
     pub load: u64,
-    /// Leftovers out of balance.
+    /// Imbalance between the free resources of a node.
     pub balance: u64,
-    /// Replicas moved.
+    /// Cost of the replicas moved.
     pub replicas: u64,
-    /// The most replicas moved of one service.
+    /// Cost of the largest number of moves in one service.
     pub services: u64,
-    /// How far they moved.
+    /// Cost of the distances moved.
     pub distance: u64,
-    /// Replicas of a service that are on one node.
+    /// Cost of replicas of one service sharing a node.
     pub together: u64,
-    /// Delays between services that talk to each other.
+    /// Channel delays.
     pub delay: u64,
     /// Power.
     pub power: u64,
@@ -30,7 +30,7 @@ pub struct Costs {
 }
 
 impl Costs {
-    /// All of it.
+    /// Returns the sum of all terms.
     #[must_use]
     pub fn total(&self) -> u64 {
         let moves = self.replicas + self.services + self.distance;
@@ -39,45 +39,45 @@ impl Costs {
     }
 }
 
-/// A hard rule that a placement breaks.
+/// A hard constraint that a placement violates.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
-    /// It does not name a node for each replica.
+    /// The placement does not have exactly one node per replica.
     #[error("{found} replicas have a node, of {expected}")]
     Length {
-        /// How many do.
+        /// Length of the placement.
         found: usize,
-        /// How many there are.
+        /// Number of replicas.
         expected: usize,
     },
-    /// A node that does not exist.
+    /// A replica is on a node that does not exist.
     #[error("replica {replica} is on node {node}, and there are {nodes}")]
     Node {
         /// The replica.
         replica: usize,
         /// Its node.
         node: u32,
-        /// How many there are.
+        /// Number of nodes.
         nodes: usize,
     },
-    /// One that was to stay has moved.
+    /// A pinned replica has moved.
     #[error("replica {replica} is to stay, and has moved")]
     Pinned {
         /// The replica.
         replica: usize,
     },
-    /// More is used than there is, perhaps only while replicas move.
+    /// A node's capacity is exceeded, possibly only while replicas move.
     #[error("node {node} has {capacity} of resource {resource}, and {used} would be used{}", During(*.moving))]
     Capacity {
         /// The node.
         node: usize,
         /// The resource.
         resource: usize,
-        /// Used.
+        /// Amount used.
         used: u64,
-        /// There.
+        /// Amount available.
         capacity: u32,
-        /// Whether it would be enough once all moves are done.
+        /// True if the capacity would suffice once all moves are done.
         moving: bool,
     },
     /// Too many replicas of a service on one node.
@@ -87,12 +87,12 @@ pub enum Broken {
         service: u32,
         /// The node.
         node: u32,
-        /// How many are there.
+        /// Number of replicas on the node.
         found: u32,
-        /// How many may be.
+        /// Maximum allowed.
         most: u32,
     },
-    /// A node that a service may not have.
+    /// A service is on a node where it is not allowed.
     #[error("service {service} is on node {node}, where it may not be")]
     Barred {
         /// The service.
@@ -107,21 +107,21 @@ pub enum Broken {
         service: u32,
         /// The zone.
         zone: u32,
-        /// How many are there.
+        /// Number of replicas in the zone.
         found: u32,
-        /// How many may be.
+        /// Maximum allowed.
         most: u32,
     },
-    /// Two replicas that talk to each other are too far from each other.
+    /// The delay between two replicas exceeds their channel's limit.
     #[error("replicas {one} and {other} have a delay of {found}, of {most} at most")]
     Delay {
-        /// A replica,
+        /// One replica.
         one: usize,
-        /// and the other.
+        /// The other replica.
         other: usize,
         /// The delay between them.
         found: u32,
-        /// The longest allowed.
+        /// Maximum allowed.
         most: u32,
     },
     /// A service is in too few zones.
@@ -129,19 +129,19 @@ pub enum Broken {
     Zones {
         /// The service.
         service: usize,
-        /// Where it is.
+        /// Number of zones it is in.
         zones: usize,
-        /// Where it should be.
+        /// Minimum required.
         min: u32,
     },
-    /// A service lacks another one beside it.
+    /// A service is in a cluster without a service that it depends on.
     #[error("service {service} is in cluster {cluster} without service {needs}, which it needs there")]
     Alone {
         /// The service.
         service: u32,
-        /// The one it needs.
+        /// The service it depends on.
         needs: u32,
-        /// Where it lacks.
+        /// The cluster.
         cluster: u32,
     },
 }
@@ -154,10 +154,11 @@ impl fmt::Display for During {
     }
 }
 
-/// What it costs to have replicas at `after` that were at `before`: one node for each replica.
+/// Returns the cost of the placement `after`, including the moves from `before`. Each has one node per
+/// replica.
 ///
 /// # Errors
-/// The first rule that `after` breaks.
+/// The first constraint that `after` violates.
 pub fn check(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Costs, Broken> {
     for placement in [before, after] {
         whole(problem, placement)?;
@@ -182,7 +183,7 @@ fn whole(problem: &Problem, placement: &[u32]) -> Result<(), Broken> {
     unknown.map_or(Ok(()), |replica| Err(Broken::Node { replica, node: placement[replica], nodes }))
 }
 
-/// What is used on each node, row by row.
+/// Checks capacities and returns the resource usage of each node.
 fn usage(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Vec<Vec<u64>>, Broken> {
     let kinds = problem.resources.len();
     let mut used = vec![vec![0_u64; kinds]; problem.nodes.len()];
@@ -234,7 +235,7 @@ fn services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<(), Brok
                 return Err(Broken::Zone { service, zone: *zone, found: *found, most });
             }
         }
-        // A service without replicas asks for nothing.
+        // A service without replicas has no constraints.
         if let Some(found) = zones.get(&service).map(BTreeMap::len).filter(|n| *n < rules.zones_min as usize)
         {
             return Err(Broken::Zones { service: index, zones: found, min: rules.zones_min });
@@ -249,7 +250,7 @@ fn services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<(), Brok
     Ok(())
 }
 
-/// What delays cost, pair by pair.
+/// Checks the delay limits and returns the delay cost, pair by pair.
 fn delays(problem: &Problem, after: &[u32]) -> Result<u64, Broken> {
     let mut members = vec![Vec::new(); problem.services.len()];
     for (index, replica) in problem.replicas.iter().enumerate() {

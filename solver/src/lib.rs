@@ -1,8 +1,8 @@
-//! The search for better placements, and an independent judge of what it finds.
+//! A search for better placements, and an independent checker for its results.
 //!
-//! A [`Search`] starts from where replicas are and takes random steps between placements that keep every hard rule, so that
-//! it can be stopped at any time. It knows no clock: whoever drives it says how much of the time is over. The same problem,
-//! seed and progress give the same placement.
+//! A [`Search`] starts from the current placement and takes random steps between placements that satisfy
+//! every hard constraint, so it can be stopped at any time. It has no clock: the caller reports the share of
+//! time elapsed. The same problem, seed and progress give the same placement.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -29,54 +29,56 @@ pub use repair::repair;
 use anneal::{Annealing, Walk};
 use schedule::{Runs, Schedule, Start};
 
-/// Most resources a problem can have.
+/// Maximum number of resources in a problem.
 const RESOURCES_MAX: usize = 20;
-/// Steps between two looks at the progress, at one temperature: some milliseconds,
+/// Maximum number of steps in a block, which runs at one temperature between two progress checks and takes a
+/// few milliseconds.
 const BLOCK: u32 = 20_000;
-/// or so many of each replica, if these are fewer: what a few replicas go through in milliseconds is too much for one.
+/// Steps per replica in a block, if that is fewer: for a small problem, `BLOCK` steps are too many at one
+/// temperature.
 const EVEN: u32 = 64;
 
-/// Why a problem cannot be searched.
+/// The reason why a problem cannot be searched.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The placement to start from breaks a rule.
+    /// The initial placement violates a constraint.
     #[error("the placement to start from is not allowed: {0}")]
     Broken(#[from] Broken),
     /// More resources than are supported.
     #[error("{found} resources: at most {RESOURCES_MAX} are supported")]
     Resources {
-        /// How many there are.
+        /// Number of resources.
         found: usize,
     },
-    /// A node has more than can be counted.
+    /// A node's capacity exceeds the supported range.
     #[error("node {node} has {found} of a resource: at most {} are supported", i32::MAX)]
     Capacity {
         /// The node.
         node: usize,
-        /// What it has.
+        /// The capacity.
         found: u32,
     },
-    /// Delays are not what [`Problem::delays`] says.
+    /// The delays do not meet the requirements of [`Problem::delays`].
     #[error("delays are not those of {nodes} nodes, the same both ways and nothing inside a node")]
     Delays {
-        /// How many nodes there are.
+        /// Number of nodes.
         nodes: usize,
     },
-    /// What placements cost may be more than can be counted.
+    /// The cost of a placement could overflow.
     #[error("weights are so large that costs could pass {}", i64::MAX / 16)]
     Costs,
 }
 
-/// A search under way.
+/// A search in progress.
 pub struct Search {
     walk: Box<dyn Walk>,
     schedule: Schedule,
-    /// The last temperature but none.
+    /// The final annealing temperature, before freezing.
     cold: f64,
-    /// Steps between two looks, and those that each replica has of them, on average.
+    /// Steps per block, and their average number per replica.
     block: u32,
     steps: f64,
-    /// Several runs from the start, if there is time.
+    /// The restarts of the search, if there is time for several runs.
     runs: Runs,
     replicas: u32,
 }
@@ -85,7 +87,7 @@ impl Search {
     /// A search from `before`, the node of each replica.
     ///
     /// # Errors
-    /// If `before` breaks a rule, or numbers are too large.
+    /// If `before` violates a constraint, or the problem's numbers are too large.
     pub fn new(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, Refused> {
         refuse(problem)?;
         check(problem, before, before)?;
@@ -110,20 +112,22 @@ impl Search {
         })
     }
 
-    /// A search from a placement that is good already, or good but for a few nodes: it takes what is better, and is then only
-    /// as hot as it can be without undoing that. Otherwise the same as [`Search::new`].
+    /// Like [`Search::new`], but for a placement that is already good, except perhaps on a few nodes. It
+    /// first takes only improving steps, then heats only as far as it can without losing that gain.
     ///
     /// # Errors
     /// As [`Search::new`].
     pub fn improving(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, Refused> {
         let search = Self::new(problem, before, seed)?;
         let schedule = Schedule::Quench { cost: f64::INFINITY };
-        // It begins where it should end, so that one run is enough, and temperatures need not follow each other closely.
+        // The search starts near its goal, so one run is enough and the temperature may change in larger
+        // increments.
         let steps = search.steps * f64::from(BLOCK) / f64::from(search.block);
         Ok(Self { schedule, block: BLOCK, steps, runs: Runs::single(), ..search })
     }
 
-    /// Goes on for some milliseconds at most. `progress` is the share of the time that is over, from 0 to 1.
+    /// Runs one block of steps, which takes at most a few milliseconds. `progress` is the share of time
+    /// elapsed, from 0 to 1.
     pub fn advance(&mut self, progress: f64) {
         let stretch = self.runs.next(progress.clamp(0.0, 1.0), self.block);
         self.walk.drain(stretch.drains);
@@ -144,34 +148,34 @@ impl Search {
         self.walk.advance(self.block, temperature);
     }
 
-    /// The placement that the search has come to, and what it costs: more than the best one while it is warm, or tries to do
-    /// without some nodes.
+    /// Returns the current placement and its cost. The cost exceeds the best one while the search is warm or
+    /// is trying to empty nodes.
     #[must_use]
     pub fn present(&self) -> (Vec<u32>, u64) {
         let mut placement = Vec::new();
         self.walk.write(&mut placement);
-        // Costs are whole numbers that a search checks to be countable.
+        // Costs are integers whose range was checked when the search was created.
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
         let cost = self.walk.cost() as u64;
         (placement, cost)
     }
 
-    /// Goes on from the [`present`](Self::present) placement of another search of the same problem, if this one has a single
-    /// run: where there are several, each is better off on its own.
+    /// Continues from the [`present`](Self::present) placement of another search of the same problem. Does
+    /// nothing if this search has several runs, which do better independently.
     pub fn join(&mut self, placement: &[u32]) {
         if !self.runs.are_several() && !self.schedule.repeats() {
             self.walk.resume(Some(placement));
         }
     }
 
-    /// The best placement so far, a node for each replica, and what it costs.
+    /// Returns the best placement so far (a node for each replica) and its cost.
     #[must_use]
     pub fn best(&self) -> (&[u32], u64) {
         self.walk.best()
     }
 }
 
-/// Whether numbers are too large to count with, or too few, wherever replicas are.
+/// Rejects a problem whose numbers could overflow or whose delays are malformed, regardless of the placement.
 fn refuse(problem: &Problem) -> Result<(), Refused> {
     let found = problem.resources.len();
     if found > RESOURCES_MAX {

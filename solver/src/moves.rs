@@ -1,9 +1,9 @@
-//! From where replicas are to where they should be, one move after the other.
+//! Orders the moves from one placement to another so that they can be carried out one at a time.
 //!
-//! A replica that moves runs on both nodes until it has moved. So the order matters: there must be room where it goes before
-//! others have left, and every rule must hold at any time. Whoever is in the way moves first, and where replicas wait for
-//! each other in a circle, one of them parks on a node that has room. Whoever cannot get through all the same takes the best
-//! place that it can have instead.
+//! A moving replica runs on both nodes until the move completes. So the order matters: the target must have
+//! room at that moment, and every constraint must hold throughout. A replica that blocks another moves first.
+//! If replicas block each other in a cycle, one is parked on a node with room. A replica that still cannot
+//! reach its goal goes to the best node it can reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,31 +12,33 @@ use super::problem::Problem;
 use super::state::State;
 use super::tables::Tables;
 
-/// Most replicas that wait for each other when one is moved.
+/// Maximum length of a chain of replicas that block each other.
 const DEPTH: usize = 4;
-/// Most moves tried to let one replica through, for all together, and how many times as many for one when nothing else is left.
+/// Limits on the moves tried to unblock replicas: for one replica, in total, and the factor for one replica
+/// as a last resort.
 const TRIES: usize = 32;
 const ALL_TRIES: usize = 200_000;
 const HARDER: usize = 8;
-/// Most replicas for which that is tried before another one moves.
+/// Maximum number of blocked replicas tried before an unblocked one moves.
 const BLOCKED: usize = 8;
 
-/// A replica moves.
+/// The move of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Move {
     /// The replica.
     pub replica: u32,
-    /// The node it leaves, once it runs on the other.
+    /// The node that the replica leaves once it runs on the target.
     pub from: u32,
-    /// The node it goes to.
+    /// The target node.
     pub to: u32,
 }
 
-/// Moves that lead from `before` towards `after`, at most `most` of them, those that gain most first. Made one by one they
-/// keep every hard rule and overfill no node at any time. They end where the placement reached costs least: what cannot be
-/// reached is left out, or replaced by the next best.
+/// Returns at most `most` moves from `before` towards `after`, largest gain first. Carried out one by one,
+/// they never violate a hard constraint or overfill a node. The list ends at the cheapest placement reached;
+/// unreachable goals are dropped or replaced by the next best node.
 ///
-/// Both placements must be allowed, as those of a [`super::Search`] are; a problem that it refuses has no moves.
+/// Both placements must be valid, as those of a [`super::Search`] are. A problem that the search rejects has
+/// no moves.
 #[must_use]
 pub fn moves(problem: &Arc<Problem>, before: &[u32], after: &[u32], most: usize) -> Vec<Move> {
     if super::refuse(problem).is_err() {
@@ -53,42 +55,42 @@ pub fn moves(problem: &Arc<Problem>, before: &[u32], after: &[u32], most: usize)
     }
 }
 
-/// A move made, by the numbers of [`Tables`].
+/// A move that was made, using the replica numbers of [`Tables`].
 struct Step {
     replica: usize,
     from: usize,
     to: usize,
-    /// What the placement costs with it.
+    /// Cost of the placement after the move.
     cost: i64,
 }
 
-/// Of a replica that is not where it should be.
+/// The state of a replica that is not at its goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Chance {
-    /// It may be able to go.
+    /// The replica may be able to move now.
     Open,
-    /// Others must move first.
+    /// Other replicas must move first.
     Blocked,
 }
 
 struct Order<const W: usize> {
     tables: Arc<Tables<W>>,
     state: State<W>,
-    /// Where each replica should be, and for each node those that should come.
+    /// The goal of each replica, and the replicas expected on each node.
     goals: Vec<usize>,
     expected: Vec<Vec<u32>>,
-    /// What it would cost now to bring each replica to its goal, if it is elsewhere.
+    /// The current cost change of moving each replica to its goal; `None` if it is there.
     offers: Vec<Option<i64>>,
-    /// Those replicas, by what can be expected of them, least cost first. Who could not be brought through is in neither
-    /// until something changes around it.
+    /// The replicas not at their goal, one queue per `Mobility`, cheapest first. A replica that could not be
+    /// unblocked is in neither until something around it changes.
     queues: [BTreeSet<(i64, usize)>; 2],
     queued: Vec<Option<(Chance, i64)>>,
     steps: Vec<Step>,
-    /// How many steps are in the offers.
+    /// Number of steps already reflected in `goal_costs`.
     known: usize,
-    /// How many there were when all that are left had their last chance.
+    /// Number of steps at the time of the latest last-resort attempt.
     last_chance: Option<usize>,
-    /// Moves that may still be tried to let others through.
+    /// Remaining budget of moves tried to unblock replicas.
     tries: usize,
 }
 
@@ -138,13 +140,14 @@ impl<const W: usize> Order<W> {
         self.steps[..least.1].iter().map(name).collect()
     }
 
-    /// Moves the replica that gains most, or a few of which one gains so much that it is worth the others.
+    /// Makes the best next move, or a chain of moves whose gain is worth its length. Returns `false` if none
+    /// is left.
     fn advance(&mut self) -> bool {
         self.learn();
         self.choose() || (self.try_harder() && self.choose()) || self.settle()
     }
 
-    /// The same, of those that are queued.
+    /// Makes the best move or chain of moves among the queued replicas.
     fn choose(&mut self) -> bool {
         let (start, before) = (self.steps.len(), self.state.cost());
         let single = self.single();
@@ -152,7 +155,7 @@ impl<const W: usize> Order<W> {
         self.undo(start);
         let most = if single.is_some() { BLOCKED } else { usize::MAX };
         for _ in 0..most {
-            // With another one before it, a move gains half as much for each.
+            // A blocked move needs at least one move before it, which halves its gain per move.
             let next = self.queues[Chance::Blocked as usize].first().copied();
             let Some((_, replica)) = next.filter(|(cost, _)| *cost.max(&(cost / 2)) < gained) else { break };
             let allowed = if self.last_chance.is_some() { TRIES * HARDER } else { TRIES }.min(self.tries);
@@ -164,13 +167,13 @@ impl<const W: usize> Order<W> {
                 return true;
             }
             self.undo(start);
-            // Its turn comes when nothing better is left.
+            // Requeue the replica with its actual gain per move, for when nothing better is left.
             self.queue(replica, is_through.then_some((Chance::Blocked, each.min(each.saturating_mul(2)))));
         }
         single.is_some_and(|replica| self.step(replica, self.goals[replica]))
     }
 
-    /// Moves the replica that gains most of those that can go alone.
+    /// Moves the replica with the largest gain among those that are not blocked.
     fn single(&mut self) -> Option<usize> {
         while let Some((cost, replica)) = self.queues[Chance::Open as usize].first().copied() {
             if self.step(replica, self.goals[replica]) {
@@ -181,7 +184,7 @@ impl<const W: usize> Order<W> {
         None
     }
 
-    /// Gives all that are left another chance, as long as that leads anywhere.
+    /// Requeues all remaining replicas for another attempt, unless the last one made no progress.
     fn try_harder(&mut self) -> bool {
         if self.tries == 0 || self.last_chance == Some(self.steps.len()) {
             return false;
@@ -193,7 +196,8 @@ impl<const W: usize> Order<W> {
         true
     }
 
-    /// Who cannot be brought to its goal goes where it costs least instead, if that is better than to stay.
+    /// Moves each replica that cannot reach its goal to its cheapest node instead, if that is better than
+    /// staying.
     fn settle(&mut self) -> bool {
         let start = self.steps.len();
         for replica in 0..self.goals.len() {
@@ -208,8 +212,8 @@ impl<const W: usize> Order<W> {
         self.steps.len() > start
     }
 
-    /// Brings the offers up to date with the steps made: those from and to the same nodes have changed, and those of services
-    /// that talk to each other.
+    /// Updates `goal_costs` after new steps. They affect moves from and to the same nodes, and those of
+    /// connected services.
     fn learn(&mut self) {
         let mut changed = BTreeMap::new();
         let mut note = |replica: usize, chance: Option<Chance>| {
@@ -232,7 +236,7 @@ impl<const W: usize> Order<W> {
         }
     }
 
-    /// Looks at what a replica's move would cost now. It is queued as before, or for a better `chance`.
+    /// Recomputes the cost of a replica's move. It stays in its queue unless `chance` is better.
     fn offer(&mut self, replica: usize, chance: Option<Chance>) {
         let goal = self.goals[replica];
         let cost = (self.state.at(replica) != goal).then(|| self.state.shift_cost(replica, goal));
@@ -250,7 +254,8 @@ impl<const W: usize> Order<W> {
         }
     }
 
-    /// Moves a replica to where it should be, and before it whoever is in its way. `path` are those that wait for it.
+    /// Moves a replica to its goal, first moving the replicas that block it. `path` holds the replicas
+    /// waiting for it.
     fn bring(&mut self, replica: usize, path: &mut Vec<usize>, tries: &mut usize) -> bool {
         let to = self.goals[replica];
         if self.step(replica, to) {
@@ -279,8 +284,8 @@ impl<const W: usize> Order<W> {
         is_through
     }
 
-    /// Replicas that have yet to move, and may let another one through: first those that leave its node, then those of
-    /// services that rules connect with its own.
+    /// Returns the replicas yet to move that may unblock `replica`: first those on its goal node, then those
+    /// of services that rules connect with its own.
     fn in_the_way(&self, replica: usize) -> Vec<usize> {
         let is_waiting = |other: &usize| *other != replica && self.state.at(*other) != self.goals[*other];
         let there = self.state.on(self.goals[replica]).iter().map(|other| *other as usize);
@@ -295,12 +300,12 @@ impl<const W: usize> Order<W> {
         others
     }
 
-    /// Moves a replica out of the way, to where it costs least.
+    /// Moves a replica out of the way, to its cheapest node.
     fn park(&mut self, replica: usize) -> bool {
         self.cheapest(replica).is_some_and(|to| self.step(replica, to))
     }
 
-    /// The node, but for its own, where a replica would cost least.
+    /// Returns the node, other than its current one, where a replica would cost least.
     fn cheapest(&self, replica: usize) -> Option<usize> {
         let state = &self.state;
         let is_free = |to: &usize| {
@@ -309,7 +314,7 @@ impl<const W: usize> Order<W> {
         (0..state.nodes()).filter(is_free).min_by_key(|to| state.shift_cost(replica, *to))
     }
 
-    /// Moves a replica if it is allowed.
+    /// Moves a replica if that is allowed, and records the step.
     fn step(&mut self, replica: usize, to: usize) -> bool {
         let from = self.state.at(replica);
         let has_moved = step(&mut self.state, replica, to);
@@ -326,7 +331,7 @@ impl<const W: usize> Order<W> {
     }
 }
 
-/// Moves a replica if it is allowed.
+/// Moves a replica if that is allowed. Returns `true` if it moved.
 pub(super) fn step<const W: usize>(state: &mut State<W>, replica: usize, to: usize) -> bool {
     let from = state.at(replica);
     if from == to || !state.fits(replica, to) || state.is_barred(replica, to) {
@@ -346,7 +351,7 @@ mod tests {
     use super::super::{Node, Replica, Resource, Service, check};
     use super::*;
 
-    /// Plays moves one by one by the rules as they are written, and tells what each placement costs.
+    /// Applies the moves one by one, verifying each with the checker. Returns the cost of each placement.
     fn played(problem: &Problem, before: &[u32], moves: &[Move]) -> Vec<u64> {
         let mut now = before.to_vec();
         let mut costs = vec![check(problem, before, before).unwrap().total()];
@@ -373,7 +378,7 @@ mod tests {
             reached += costs[0] - costs[all.len()];
             possible += costs[0] - cost;
         }
-        // What is left needs replicas to leave before others come.
+        // The remaining gain would need replicas to stop before others start.
         assert!(reached * 10 >= possible * 9, "{reached} of {possible}");
     }
 
@@ -394,7 +399,8 @@ mod tests {
         }
     }
 
-    /// One resource, of which nodes have 10 and replicas ask for as much as is said; what is above `safe` costs.
+    /// Returns a problem with one resource: nodes have 10, replicas request `demands`, and use above `safe`
+    /// has a cost.
     fn small(safe: &[u32], demands: &[u32]) -> Arc<Problem> {
         let node = |safe| Node { capacity: vec![10], safe: vec![safe], ..Node::default() };
         let replica =

@@ -1,16 +1,18 @@
-//! What is to be placed, where, and what counts: plain data, which any source can fill.
+//! The placement problem as plain data: nodes, replicas, constraints and cost weights.
 
-/// Replicas of services on nodes, and where each of them is now.
+/// A problem of placing the replicas of services on nodes.
 ///
-/// The hard rules: no node is used beyond its capacity, also while replicas move; a service keeps to its nodes, to its
-/// number on each of them, to its zones, beside the services it needs, and near enough to those it talks to. The costs:
-/// load above what is safe, leftovers out of balance, replicas that are together, delays, power, money, and moves.
+/// Hard constraints: no node exceeds its capacity, even while replicas move; and each service respects its
+/// allowed nodes, its per-node and zone limits, its dependencies, and its channels' delay limits.
 ///
-/// What knows of no network and no power is the machine reassignment problem of the ROADEF/EURO challenge 2012 (Google,
-/// «Machine Reassignment», 2011), whose words are given where ours differ.
+/// Costs: load above the safe capacity, imbalance of free resources, replicas sharing a node, delays, power,
+/// money and moves.
+///
+/// Without network and power this is the machine reassignment problem of the ROADEF/EURO challenge 2012
+/// (Google, «Machine Reassignment», 2011). Its terms are given where ours differ.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Problem {
-    /// What nodes have, and replicas ask for.
+    /// The kinds of resource that nodes have and replicas request.
     pub resources: Vec<Resource>,
     /// Nodes («machines»).
     pub nodes: Vec<Node>,
@@ -18,15 +20,15 @@ pub struct Problem {
     pub services: Vec<Service>,
     /// Replicas («processes»).
     pub replicas: Vec<Replica>,
-    /// Resources that are of use only together.
+    /// Pairs of resources that are useful only together.
     pub balances: Vec<Balance>,
-    /// What it costs to move a replica from one node to another: the row of the first, one entry for each node. Empty if
-    /// it costs the same everywhere.
+    /// Matrix of the cost of moving a replica between two nodes, with one row per source node. Empty if all
+    /// moves cost the same.
     pub distances: Vec<u32>,
-    /// Who talks to whom.
+    /// Channels between services.
     pub channels: Vec<Channel>,
-    /// How long a message takes from one node to another, in a unit of the caller's: the row of the first, one entry for
-    /// each node. The same both ways, and nothing inside a node. Empty if no service has channels.
+    /// Matrix of message delays between nodes, row by row, in a unit of the caller's choice. It must be
+    /// symmetric with a zero diagonal. Empty if there are no channels.
     pub delays: Vec<u32>,
     /// Cost of a unit of power ([`Node::idle`], [`Node::draw`]).
     pub power_weight: u32,
@@ -34,7 +36,7 @@ pub struct Problem {
     pub price_weight: u32,
     /// Cost of a unit of [`Replica::move_cost`].
     pub replica_weight: u32,
-    /// Cost of each replica that the service with most moves has moved.
+    /// Cost per moved replica of the service with the most moves.
     pub service_weight: u32,
     /// Cost of a unit of [`Problem::distances`].
     pub distance_weight: u32,
@@ -43,95 +45,97 @@ pub struct Problem {
 /// A resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Resource {
-    /// Whether a replica that moves needs it on both nodes until it has moved, as it does disk space.
+    /// True if a moving replica needs the resource on both nodes until the move completes, as with disk
+    /// space.
     pub transient: bool,
-    /// Cost of a unit used above what is safe.
+    /// Cost per unit used above the safe capacity.
     pub weight: u32,
 }
 
 /// A node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Node {
-    /// Nodes near enough to each other for services that need each other («neighbourhood»).
+    /// The node's group of nearby nodes, within which service dependencies must be met («neighbourhood»).
     pub cluster: u32,
-    /// Nodes that fail together («location»).
+    /// The node's failure domain («location»).
     pub zone: u32,
-    /// What it has of each resource.
+    /// Capacity of each resource.
     pub capacity: Vec<u32>,
-    /// What may be used of each without cost.
+    /// Safe capacity of each resource: the amount usable without a load cost.
     pub safe: Vec<u32>,
-    /// Power it draws as soon as anything runs there: without replicas it can sleep.
+    /// Power drawn as soon as the node has any replica; an empty node can sleep.
     pub idle: u32,
-    /// Power it draws for each unit used of the first resource, its processor.
+    /// Power drawn per unit of the first resource, the CPU.
     pub draw: u32,
-    /// What a unit of the first resource costs.
+    /// Price per unit of the first resource.
     pub price: u32,
 }
 
 /// A service.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Service {
-    /// Zones its replicas must be in, at least.
+    /// Minimum number of zones that its replicas must span.
     pub zones_min: u32,
     /// Services that must have a replica in each cluster where this one has any.
     pub needs: Vec<u32>,
-    /// Others of its replicas that may be on the same node. With 0 they are all apart.
+    /// Maximum number of its other replicas that may share a node with one; 0 puts each on its own node.
     pub beside_max: u32,
-    /// Cost of each two of its replicas that are on one node.
+    /// Cost per pair of its replicas on the same node.
     pub together: u32,
-    /// Most of its replicas in one zone, if there is a limit.
+    /// Maximum number of its replicas in one zone, if limited.
     pub per_zone: Option<u32>,
-    /// Whether each node may have it; empty if all may. Replicas that are on another one already may stay.
+    /// For each node, true if the service is allowed there; empty allows all. Replicas already on a
+    /// disallowed node may stay.
     pub nodes: Vec<bool>,
 }
 
-/// Replicas of two services that talk to each other: each of one with each of the other.
+/// A channel between two services: every replica of one communicates with every replica of the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Channel {
-    /// One service,
+    /// One service.
     pub one: u32,
-    /// and the other, not the same.
+    /// The other service, which must be different.
     pub other: u32,
-    /// The longest delay between any two of them, if there is a limit.
+    /// Hard limit on the delay between any pair of replicas.
     pub delay_max: Option<u32>,
-    /// Cost of a unit of delay between any two of them.
+    /// Cost per unit of delay, for each pair of replicas.
     pub weight: u32,
-    /// The longest delay that is as good as asked for, if that was said, and what each unit above it costs beside.
+    /// Optional soft limit on the delay, and the extra cost per unit above it.
     pub late: Option<(u32, u32)>,
 }
 
 /// A replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replica {
-    /// Its service.
+    /// The replica's service.
     pub service: u32,
-    /// What it asks for of each resource.
+    /// Requested amount of each resource.
     pub demand: Vec<u32>,
-    /// What moving it costs, wherever it goes.
+    /// Cost of moving the replica, regardless of the target.
     pub move_cost: u32,
-    /// Whether it stays where it is.
+    /// True if the replica must not move.
     pub pinned: bool,
 }
 
-/// A node with much of one resource left and little of another is of no use: it should have `target` times as much of
-/// `other` as of `of`.
+/// A balance target. Free capacity of one resource is useless without the other, so a node should have
+/// `target` times as much of `other` free as of `of`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Balance {
-    /// The resource that is left.
+    /// Index of the first resource.
     pub of: usize,
-    /// The one that goes with it.
+    /// Index of the resource needed along with it.
     pub other: usize,
-    /// How much of it goes with a unit.
+    /// Units of `other` needed per unit of `of`.
     pub target: u32,
-    /// Cost of a unit that lacks.
+    /// Cost per missing unit.
     pub weight: u32,
 }
 
-/// The search may have all that runs on a node cost so many times its idle power.
+/// Maximum penalty that the search may put on a node's replicas, as a multiple of its idle power.
 pub(super) const PRICED: u128 = 16;
 
 impl Channel {
-    /// What a delay costs.
+    /// Returns the cost of a delay on this channel.
     #[must_use]
     pub fn cost(&self, delay: u32) -> u64 {
         let late =
@@ -141,19 +145,19 @@ impl Channel {
 }
 
 impl Problem {
-    /// What it costs to move a replica between two nodes.
+    /// Returns the cost of moving a replica between two nodes.
     #[must_use]
     pub fn distance(&self, from: u32, to: u32) -> u32 {
         self.distances.get(from as usize * self.nodes.len() + to as usize).copied().unwrap_or(0)
     }
 
-    /// How long a message takes between two nodes.
+    /// Returns the message delay between two nodes.
     #[must_use]
     pub fn delay(&self, one: u32, other: u32) -> u32 {
         self.delays.get(one as usize * self.nodes.len() + other as usize).copied().unwrap_or(0)
     }
 
-    /// Whether delays are there if any are needed, and as they should be.
+    /// Returns `true` if the delay matrix is well-formed, or absent and not needed.
     pub(super) fn has_delays(&self) -> bool {
         let nodes = self.nodes.len();
         if self.delays.is_empty() {
@@ -168,13 +172,14 @@ impl Problem {
         self.delays.len() == nodes * nodes && (0..nodes).all(is_even)
     }
 
-    /// Whether the cost of every placement can be counted: that of a step, too, which may overfill nodes before it is judged.
+    /// Returns `true` if no placement's cost can overflow, even during a step that temporarily overfills
+    /// nodes.
     #[must_use]
     pub fn is_countable(&self) -> bool {
         self.worst_cost() <= i64::MAX as u128 / 16
     }
 
-    /// What loads and leftovers cost at least, wherever replicas are: what they would if all nodes were one.
+    /// Returns a lower bound on load and balance costs: their value if all nodes were merged into one.
     pub(super) fn least_load(&self) -> i64 {
         let loads = self.resources.iter().enumerate();
         let loads = loads.map(|(kind, resource)| (-self.spare(kind)).max(0) * i64::from(resource.weight));
@@ -186,7 +191,7 @@ impl Problem {
         loads.sum::<i64>() + balances.sum::<i64>()
     }
 
-    /// How much more of a resource is safe on all nodes together than all replicas ask for.
+    /// Returns a resource's total safe capacity minus its total demand.
     pub(super) fn spare(&self, kind: usize) -> i64 {
         self.all(|node| &node.safe, kind) - self.demand(kind)
     }
@@ -199,7 +204,7 @@ impl Problem {
         self.replicas.iter().map(|replica| i64::from(replica.demand[kind])).sum()
     }
 
-    /// More than any placement can cost.
+    /// Returns an upper bound on the cost of any placement.
     fn worst_cost(&self) -> u128 {
         let weigh = |amount: u32, weight: u32| u128::from(amount) * u128::from(weight);
         let loads = self.nodes.iter().flat_map(|node| node.capacity.iter().zip(&self.resources));
@@ -220,7 +225,7 @@ impl Problem {
             + self.worst_upkeep()
     }
 
-    /// The same, of what replicas cost by each other's places.
+    /// Returns an upper bound on the pairwise costs.
     fn worst_bonds(&self) -> u128 {
         let mut sizes = vec![0_u128; self.services.len()];
         for replica in &self.replicas {
@@ -237,9 +242,9 @@ impl Problem {
         channels.sum::<u128>() + together.sum::<u128>()
     }
 
-    /// The same, of what nodes cost because they run.
+    /// Returns an upper bound on the nodes' running costs.
     fn worst_upkeep(&self) -> u128 {
-        // A step may try a replica where there is no room for it.
+        // A step may try a replica on a node that is too small for it.
         let largest = self.replicas.iter().filter_map(|replica| replica.demand.first()).max();
         let each = self.nodes.iter().map(|node| {
             let used = u128::from(node.capacity.first().max(largest).copied().unwrap_or(0).max(1));

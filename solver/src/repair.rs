@@ -1,7 +1,8 @@
-//! After nodes are lost: what ran there is placed again, and all others stay where they are, unless nothing else makes room.
+//! Repair after losing nodes: places their replicas again, and moves other replicas only if there is no other
+//! way to make room.
 //!
-//! The largest go first, each to the node where it costs least. Then each looks again, alone or to change places with another
-//! of them, until nobody finds anything better: a local search of only those whose places are open anyway.
+//! The largest replicas go first, each to its cheapest node. A local search over only these replicas then
+//! shifts and swaps them until it finds no improvement.
 
 use std::sync::Arc;
 
@@ -10,19 +11,21 @@ use super::problem::Problem;
 use super::state::State;
 use super::tables::Tables;
 
-/// Most times that each looks again.
+/// Maximum number of improvement rounds.
 const ROUNDS: usize = 8;
-/// Most nodes looked at to make room for one, and for all together.
+/// Maximum number of nodes tried when making room: for one replica, and in total.
 const ROOMS: usize = 32;
 const ALL_ROOMS: usize = 2_048;
-/// Most nodes and partners compared when they look again: some hundred milliseconds of them, however many were lost.
+/// Budget of comparisons for the improvement rounds: a few hundred milliseconds, however many nodes were
+/// lost.
 const LOOKS: usize = 1 << 24;
 
-/// Moves that place again what ran on `lost` nodes, which are in `before` still. Moves of others come first, where there was no
-/// other room. There is room for each move when its turn comes, and all rules hold after the last one. What cannot be placed
-/// has no move: nowhere is room for it, or rules forbid it, as they do if it is pinned.
+/// Returns moves that place the replicas of the `lost` nodes again; in `before` they are still on those
+/// nodes. Moves of other replicas that make room come first. Each move has room when its turn comes, and all
+/// constraints hold after the last one. A replica gets no move if it fits nowhere or a constraint forbids it,
+/// for example because it is pinned.
 ///
-/// `before` must be allowed, as that of a [`super::Search`] is; a problem that it refuses has no moves.
+/// `before` must be valid, as for a [`super::Search`]. A problem that the search rejects has no moves.
 #[must_use]
 pub fn repair(problem: &Arc<Problem>, before: &[u32], lost: &[u32]) -> Vec<Move> {
     if super::refuse(problem).is_err() {
@@ -40,15 +43,15 @@ pub fn repair(problem: &Arc<Problem>, before: &[u32], lost: &[u32]) -> Vec<Move>
 struct Repair<const W: usize> {
     tables: Arc<Tables<W>>,
     state: State<W>,
-    /// Nodes that are left.
+    /// The surviving nodes.
     nodes: Vec<usize>,
-    /// Replicas of the others, the largest first.
+    /// Replicas of the lost nodes, largest first.
     homeless: Vec<usize>,
-    /// Who made room for them: the replica, and the nodes it left and went to.
+    /// Moves that made room for them: replica, source node, target node.
     leavers: Vec<[usize; 3]>,
     rooms: usize,
     looks: usize,
-    /// How many have moved; how many had when each node last changed, and when each replica last looked at all nodes.
+    /// A move counter, and its value at each node's last change and at each replica's last scan of all nodes.
     moved: u32,
     changed: Vec<u32>,
     looked: Vec<u32>,
@@ -69,7 +72,7 @@ impl<const W: usize> Repair<W> {
                 .sum()
         };
         let has: Vec<u64> = (0..problem.resources.len()).map(all).collect();
-        // The share of what there is, of the resource where that is largest.
+        // A replica's size is its largest share of any resource's total capacity.
         let size = |replica: &usize| {
             let demand = tables.replicas[*replica].demand.iter().zip(&has);
             demand.map(|(asks, has)| f64::from(*asks) / (*has).max(1) as f64).fold(0.0, f64::max)
@@ -112,7 +115,7 @@ impl<const W: usize> Repair<W> {
         self.leavers.iter().copied().chain(again).map(name).collect()
     }
 
-    /// Moves a replica to where it costs least, if it can go anywhere.
+    /// Moves a replica to its cheapest node. Returns `false` if it can go nowhere.
     fn place(&mut self, replica: usize) -> bool {
         let to = self.best(replica, i64::MAX, 0);
         let is_placed = to.is_some_and(|to| self.shift(replica, to));
@@ -120,8 +123,9 @@ impl<const W: usize> Repair<W> {
         is_placed
     }
 
-    /// The node where a replica costs least, if a move there costs less than `least`. If its own is as it was when so many had
-    /// moved, so is what it would cost on others that are: only the rest is looked at.
+    /// Returns a replica's cheapest node, if moving there costs less than `least`. If its current node is
+    /// unchanged since the counter value `since`, other unchanged nodes are skipped: their costs are the same
+    /// as then.
     fn best(&mut self, replica: usize, mut least: i64, since: u32) -> Option<usize> {
         let (from, mut best) = (self.state.at(replica), None);
         let since = if self.changed[from] > since { 0 } else { since };
@@ -131,7 +135,7 @@ impl<const W: usize> Repair<W> {
                 continue;
             }
             let cost = leaves + self.state.come_cost(replica, *node);
-            // Whether it may go there is only known once it is there.
+            // The constraints can only be checked by making the move.
             if cost < least && step(&mut self.state, replica, *node) {
                 self.state.apply(replica, from);
                 (least, best) = (cost, Some(*node));
@@ -149,7 +153,8 @@ impl<const W: usize> Repair<W> {
         has_moved
     }
 
-    /// Notes that a replica has come from a node. Others may now go where they could not, or for less, because of their service.
+    /// Records a replica's move, and marks as changed the nodes of connected replicas, whose options or costs
+    /// may now differ.
     fn note(&mut self, replica: usize, from: usize) {
         self.moved += 1;
         self.changed[from] = self.moved;
@@ -161,7 +166,7 @@ impl<const W: usize> Repair<W> {
         }
     }
 
-    /// Each goes where it costs less than now, or changes places with another one if that does. Tells whether any did.
+    /// Runs one round of improving shifts and swaps. Returns `true` if the cost fell.
     fn improve(&mut self, placed: &[usize], is_first: bool) -> bool {
         let before = self.state.cost();
         for (number, replica) in placed.iter().enumerate() {
@@ -175,7 +180,7 @@ impl<const W: usize> Repair<W> {
                 self.shift(*replica, to);
             }
             self.looked[*replica] = self.moved;
-            // So far each has only been compared with other nodes.
+            // Before the first round no swaps have been tried, so none may be skipped.
             let since = if is_first { 0 } else { since };
             for other in &placed[..number] {
                 self.swap(*replica, *other, since);
@@ -184,7 +189,8 @@ impl<const W: usize> Repair<W> {
         self.state.cost() < before
     }
 
-    /// Two change places if that costs less, and if either node has changed since so many had moved.
+    /// Swaps two replicas if that lowers the cost and either node has changed since the counter value
+    /// `since`.
     fn swap(&mut self, one: usize, other: usize, since: u32) {
         let (here, there) = (self.state.at(one), self.state.at(other));
         let is_new = self.changed[here].max(self.changed[there]) > since;
@@ -195,7 +201,8 @@ impl<const W: usize> Repair<W> {
         }
     }
 
-    /// Another replica leaves a node for one that fits nowhere: of those looked at, the one with which both cost least.
+    /// Makes room for a replica that fits nowhere by moving another one, choosing the cheapest combination
+    /// tried.
     fn make_room(&mut self, replica: usize) -> bool {
         if self.rooms == 0 {
             return false;
@@ -226,7 +233,7 @@ impl<const W: usize> Repair<W> {
         let Some((_, node, leaver, to)) = best else { return false };
         self.state.apply(leaver, to);
         self.note(leaver, node);
-        // One that has just been placed does not run yet.
+        // A replica that this repair has just placed is not running yet, so it needs no extra move.
         if self.nodes.binary_search(&self.state.home(leaver)).is_ok() {
             self.leavers.push([leaver, node, to]);
         }
@@ -255,11 +262,11 @@ mod tests {
             placed += moves.iter().filter(|step| step.from == 1).count();
             all += before.iter().filter(|node| **node == 1).count();
         }
-        // Some are pinned, and services may not find as many zones or neighbours again.
+        // Some replicas are pinned, and some services cannot meet their zone or dependency constraints again.
         assert!(placed * 3 >= all, "{placed} of {all}");
     }
 
-    /// Nodes that have 10 of one resource, and replicas that ask for as much as is said.
+    /// Returns a problem with one resource: nodes have 10, and replicas request `demands`.
     fn small(nodes: usize, demands: &[u32]) -> Arc<Problem> {
         let replica =
             |(service, demand)| Replica { service, demand: vec![demand], move_cost: 0, pinned: false };

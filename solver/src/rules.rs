@@ -1,10 +1,10 @@
-//! What holds for a service as a whole: its number of zones, the services beside it, and how many of its replicas moved.
+//! Service-level rules: zone limits, dependencies, and the cost of the number of moves per service.
 
 use super::tables::{Replica, Tables};
 
-/// How many replicas of each service are in each place, for those services where it matters.
+/// Replica counts per service and zone (or cluster), only for the services that need them.
 struct Presence {
-    /// Where a service's row begins, [`u32::MAX`] if it has none.
+    /// Start of each service's row in `counts`; [`u32::MAX`] if it has none.
     rows: Vec<u32>,
     counts: Vec<u32>,
 }
@@ -40,20 +40,20 @@ impl Presence {
     }
 }
 
-/// The counts behind these rules.
+/// The running counts needed to check the service-level rules.
 pub(super) struct Rules {
     node_zones: Vec<u32>,
     node_clusters: Vec<u32>,
     in_zones: Presence,
     in_clusters: Presence,
-    /// Zones that each service is in, and those it must be in.
+    /// For each service, the current and the minimum number of zones.
     zones: Vec<(u32, u32)>,
     zone_max: Vec<u32>,
     needs: Vec<Vec<u32>>,
     needed_by: Vec<Vec<u32>>,
-    /// Services that each is better off near to, but for the above.
+    /// For each service, the services it has channels with.
     talks_to: Vec<Vec<u32>>,
-    /// Replicas of each service that have moved, how many services have that many, and the most of any.
+    /// Moved replicas per service, a histogram of those numbers, and their maximum.
     moved: Vec<u32>,
     services_with: Vec<u32>,
     most: usize,
@@ -145,7 +145,7 @@ impl Rules {
         }
     }
 
-    /// This service, or one that rules connect with it.
+    /// Returns a random choice of this service or one that rules connect with it.
     pub(super) fn kin(&self, service: u32, dice: u32) -> u32 {
         let of = service as usize;
         let (needs, needed_by, talks_to) = (&self.needs[of], &self.needed_by[of], &self.talks_to[of]);
@@ -153,12 +153,12 @@ impl Rules {
         needs.iter().chain(needed_by).chain(talks_to).nth(at).copied().unwrap_or(service)
     }
 
-    /// Services that a service needs, and those that need it.
+    /// Returns the services that a service depends on, and those that depend on it.
     pub(super) fn beside(&self, service: u32) -> impl Iterator<Item = u32> {
         self.needs[service as usize].iter().chain(&self.needed_by[service as usize]).copied()
     }
 
-    /// Services that a service talks to.
+    /// Returns the services that a service has channels with.
     pub(super) fn talks_to(&self, service: u32) -> &[u32] {
         &self.talks_to[service as usize]
     }

@@ -1,65 +1,69 @@
-//! How warm a search is, from the share of the time that is over.
+//! The cooling schedule: the temperature as a function of the share of time elapsed.
 
-/// The share of the time after which it gets cold much faster, until nothing that costs more is taken: costs are whole numbers.
-/// What moves cost counts only now. Where it is all that is left to be saved, this begins earlier ([`Schedule::Settle`]).
+/// Progress after which the temperature drops quickly, until no step that costs more is accepted (costs are
+/// integers). Move costs only matter from then on. If they are all that is left to save, this starts earlier
+/// ([`Schedule::Settle`]).
 const FREEZING: f64 = 0.9;
 const FROZEN: f64 = 0.1;
-/// The share of the time after which loads may be nearly as good as they can be.
+/// Earliest progress at which loads may be considered nearly optimal.
 const UNSETTLED: f64 = 0.1;
-/// Of the time, the part in which a placement may cool down at first, and the part after which it is warm enough in any case.
+/// Progress at which the initial quench, and the warming after it, end at the latest.
 const COOLED: f64 = 0.1;
 const WARMED: f64 = 0.2;
-/// What a placement must gain to go on cooling, as a share of its cost, for each step that every replica has had.
+/// Minimum gain for the quench to continue, as a share of the cost, per step and replica.
 const GAIN: f64 = 0.01;
-/// How much warmer it gets with each such step.
+/// Factor by which the temperature rises while warming, per step and replica.
 const WARMER: f64 = 1.15;
 
-/// The share of the time after which it is known how many steps there will be.
+/// Progress at which the total number of steps is estimated.
 const KNOWN: f64 = 1.0 / 64.0;
-/// Steps that a run needs, by the fifth power of the number of replicas. More replicas take far longer to settle: sixty are
-/// better off with many runs of some ten thousand steps, while a thousand still gain from billions in one.
+/// Steps needed per run, as a factor of the fifth power of the number of replicas. Large problems converge
+/// far more slowly: sixty replicas do best with many runs of some ten thousand steps, while a thousand still
+/// gain from billions in one run.
 const SETTLED: f64 = 1e-5;
-/// The same where nothing is left to be saved but moves, by the third power: a thousand need some twenty million.
+/// Steps needed if only move costs remain, as a factor of the third power: a thousand replicas need about
+/// twenty million.
 const SETTLED_MOVES: f64 = 0.02;
-/// How hot it is then after the first time: enough for other moves, and not for other loads.
+/// Relative starting temperature of repeated settling: enough to find other moves, but not other loads.
 const AGAIN_HOT: f64 = 0.1;
-/// Most runs: more are too short for those that take long.
+/// Maximum number of runs; more would be too short for problems that converge slowly.
 const RUNS: f64 = 20.0;
-/// The share of the time for one more run, from the best placement of the others, and how hot that is beside them.
+/// Share of the time for a final run from the best placement so far, and that run's relative starting
+/// temperature.
 const LAST: f64 = 0.3;
 const LAST_HOT: f64 = 0.3;
-/// The part of each run but the first and the last in which some nodes are to be emptied.
+/// Share of each run, except the first and last, during which some nodes are being emptied.
 const DRAINS: f64 = 0.5;
 
-/// Runs from the start, one after the other, as many as there are steps for. If there are several, each but the first tries to
-/// do without some nodes, and the last goes on from the best placement.
+/// Splits the time into as many restarts as the steps allow. If there are several runs, the last continues
+/// from the best placement, and the others except the first try to empty some nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Runs {
-    /// How many there are, once that is known, and the present one. The last is not counted.
+    /// Number of runs (excluding the final one) once estimated, and the index of the current run.
     all: Option<f64>,
     run: f64,
-    /// Steps taken so far, and steps that a run needs.
+    /// Steps taken so far, and steps needed per run.
     taken: f64,
     settled: f64,
 }
 
-/// Where a search is in its runs.
+/// The position of a search within its runs.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Stretch {
-    /// The share of the present run that is over.
+    /// Elapsed share of the current run.
     pub(super) progress: f64,
-    /// If a run has just begun, from where.
+    /// The starting point, if a new run has just begun.
     pub(super) start: Option<Start>,
-    /// Whether some nodes are to be emptied.
+    /// True if some nodes should be emptied.
     pub(super) drains: bool,
 }
 
-/// Where a run begins.
+/// The starting point of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Start {
-    /// Where everything was before the search.
+    /// The placement before the search.
     Before,
-    /// At the best placement so far.
+    /// The best placement so far.
     Best,
 }
 
@@ -68,23 +72,25 @@ impl Runs {
         Self { all: None, run: 0.0, taken: 0.0, settled: SETTLED * f64::from(replicas).powi(5) }
     }
 
-    /// A single one, however much time there is.
+    /// Returns a single run, however much time there is.
     pub(super) fn single() -> Self {
         Self { all: Some(1.0), run: 0.0, taken: 0.0, settled: 0.0 }
     }
 
-    /// Whether there is more than one, as far as is known.
+    /// Returns `true` if more than one run is planned so far.
     pub(super) fn are_several(&self) -> bool {
         self.all.is_some_and(|all| all > 1.0)
     }
 
-    /// How often there is time to look for the fewest moves, once only these are left to be saved.
+    /// Returns the number of settling passes that fit in the remaining time, once only move costs are left to
+    /// save.
     pub(super) fn times_to_settle(&self, progress: f64, replicas: u32) -> f64 {
         let left = self.taken / progress.max(KNOWN) * (1.0 - progress);
         (left / (SETTLED_MOVES * f64::from(replicas).powi(3))).floor().clamp(1.0, RUNS)
     }
 
-    /// Where the present run is. `progress` is the share of the whole time that is over, and `steps` will be taken next.
+    /// Returns the position in the current run. `progress` is the elapsed share of the total time, and
+    /// `steps` are taken next.
     pub(super) fn next(&mut self, progress: f64, steps: u32) -> Stretch {
         if self.all.is_none() && progress >= KNOWN {
             self.all = Some((self.taken / progress / self.settled).floor().clamp(1.0, RUNS));
@@ -106,60 +112,62 @@ impl Runs {
     }
 }
 
-/// From a hot beginning to a cold end; or, for a placement that is not to be undone, from as warm as it bears.
+/// The phase of the cooling schedule. A search normally cools from hot to cold; one that improves a good
+/// placement starts only as warm as that placement tolerates.
 ///
-/// A walk that is hotter than its placement first makes that worse, and then needs the time to come back. So it takes what
-/// can be gained in the cold, and is warmed until it costs again what it did: there, and no hotter, it begins to cool.
+/// Too high a temperature first worsens the placement, and recovering takes time. So an improving search
+/// first takes all the gains it can while cold. It then warms until the cost starts to rise, and anneals from
+/// that temperature.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Schedule {
-    /// Takes only what costs less.
+    /// Accepts only improving steps.
     Quench {
-        /// What the placement cost at the last look.
+        /// The cost at the previous block.
         cost: f64,
     },
-    /// Gets warmer.
+    /// Raises the temperature.
     Warm {
-        /// What the placement cost in the cold.
+        /// The cost at the end of the quench.
         cost: f64,
-        /// How warm it is.
+        /// The current temperature.
         temperature: f64,
     },
-    /// Gets colder.
+    /// Lowers the temperature.
     Anneal {
-        /// The temperature it began with,
+        /// The starting temperature.
         hot: f64,
-        /// and when.
+        /// The progress at which the phase started.
         since: f64,
     },
-    /// Gets colder until the end, at the same pace: what is left to be saved is moves, and these take their time.
+    /// Cools at a constant rate until the end. Only move costs are left to save, and they converge slowly.
     Settle {
-        /// The temperature it began with,
+        /// The starting temperature.
         hot: f64,
-        /// and when.
+        /// The progress at which the phase started.
         since: f64,
-        /// How often it does so; but for the first time it begins less hot.
+        /// Number of cooling passes; all but the first start less hot.
         times: f64,
     },
 }
 
 impl Schedule {
-    /// Whether it is time to ask whether loads are nearly as good as they can be. At first a placement may be as cheap as where
-    /// everything was before. Near the end there is no time to sort nodes by their distance.
+    /// Returns `true` if it is time to check whether loads are nearly optimal. Early on, the placement may be
+    /// as cheap as the initial one; near the end there is no time to sort nodes by distance.
     pub(super) fn may_settle(&self, progress: f64) -> bool {
         matches!(self, Self::Anneal { .. }) && (UNSETTLED..FREEZING).contains(&progress)
     }
 
-    /// Goes on from the same temperature when they are. `cold` is as for [`Self::next`].
+    /// Switches to settling at the current temperature. `cold` is as for [`Self::next`].
     pub(super) fn settled(mut self, progress: f64, cold: f64, times: f64) -> Self {
         Self::Settle { hot: self.next(progress, 0.0, cold, 0.0), since: progress, times }
     }
 
-    /// Whether it gets cold more than once.
+    /// Returns `true` if the schedule cools more than once.
     pub(super) fn repeats(&self) -> bool {
         matches!(self, Self::Settle { times, .. } if *times > 1.0)
     }
 
-    /// For a run from the best placement of others: hot enough to change it, and not to lose it.
+    /// Returns the schedule for a run from the best placement: hot enough to change it, but not to lose it.
     pub(super) fn less_hot(self) -> Self {
         match self {
             Self::Anneal { hot, since } => Self::Anneal { hot: hot * LAST_HOT, since },
@@ -167,8 +175,8 @@ impl Schedule {
         }
     }
 
-    /// The temperature for the next steps, at a share of the time that is over. `cost` is what the placement costs now, `cold`
-    /// the last temperature but none. Each replica has had `steps` since the last time.
+    /// Returns the temperature for the next block at `progress`. `cost` is the current cost, `cold` the final
+    /// temperature before freezing, and `steps` the number of steps per replica since the last call.
     pub(super) fn next(&mut self, progress: f64, cost: f64, cold: f64, steps: f64) -> f64 {
         if let Self::Quench { cost: before } = *self {
             let has_gained = cost < before * (1.0 - GAIN * steps);
@@ -212,7 +220,7 @@ impl Schedule {
 mod tests {
     use super::*;
 
-    /// Where runs begin in a thousand looks of some steps each, but for the first.
+    /// Returns the starting point of each run but the first, over a thousand blocks of `steps` steps.
     fn starts(replicas: u32, steps: u32) -> Vec<Start> {
         let mut runs = Runs::new(replicas);
         (0..1_000).filter_map(|look| runs.next(f64::from(look) / 1_000.0, steps).start).collect()
@@ -235,8 +243,8 @@ mod tests {
         assert_eq!((changes, drains[0], drains[999]), (2 * 19, false, false));
     }
 
-    /// The hottest and the last temperature of a run, for a placement that costs what it does in the cold, and more the warmer
-    /// it is.
+    /// Returns the highest and the final temperature of a run, for a placement whose cost rises with the
+    /// temperature.
     fn temperatures(mut schedule: Schedule) -> (f64, f64) {
         let (mut temperature, mut hottest) = (0.0, 0.0_f64);
         for block in 0..1_000 {

@@ -1,5 +1,5 @@
-//! A placement that changes step by step, with running totals of everything that counts.
-// Numbers of replicas and nodes are u32 where they are kept, usize where they index.
+//! The search's current placement, with running totals of all costs.
+// Replica and node numbers are stored as u32, and used as usize for indexing.
 #![allow(clippy::cast_possible_truncation)]
 
 use std::sync::Arc;
@@ -8,34 +8,34 @@ use super::bonds::Bonds;
 use super::rules::Rules;
 use super::tables::{Row, Tables, Upkeep, all_there, less, masked, plus, row};
 
-/// What a node has, in whole lines of the cache.
+/// A node's running totals, aligned to cache lines.
 #[derive(Clone, Copy)]
 #[repr(align(64))]
 struct Node<const W: usize> {
-    /// Left for replicas that come, with room for those that have moved away.
+    /// Capacity left for incoming replicas. Replicas that moved away still occupy their transient resources.
     free: Row<W>,
-    /// Left until load is no longer safe.
+    /// Safe capacity left; negative if the node is overloaded.
     slack: Row<W>,
-    /// Of its load, and of what is left out of balance.
+    /// The node's load, balance and running costs.
     cost: i64,
-    /// What each unit used of the first resource costs.
+    /// Cost per unit of the first resource.
     unit: i64,
 }
 
-/// What a step does: the costs of the node that a replica leaves, and of the one where it goes, and by how much the sum of
-/// all costs changes, but for what [`Rules`] count.
+/// The effect of a step: the new costs of the source and target nodes, and the change in total cost excluding
+/// [`Rules`].
 struct Change {
     here: i64,
     there: i64,
     total: i64,
 }
 
-/// Where each replica is, and what that costs.
+/// A placement and its cost.
 pub(super) struct State<const W: usize> {
     tables: Arc<Tables<W>>,
     at: Vec<u32>,
     nodes: Vec<Node<W>>,
-    /// The replicas on each node, and where each replica stands in that list.
+    /// The replicas on each node, and each replica's position in that list.
     lists: Vec<Vec<u32>>,
     places: Vec<u32>,
     rules: Rules,
@@ -44,7 +44,7 @@ pub(super) struct State<const W: usize> {
 }
 
 impl<const W: usize> State<W> {
-    /// Everything at home.
+    /// Creates the state with every replica at its origin.
     pub(super) fn new(tables: Arc<Tables<W>>) -> Self {
         let at: Vec<u32> = tables.replicas.iter().map(|replica| replica.home).collect();
         let node = |(node, upkeep): (&super::problem::Node, &Upkeep)| Node {
@@ -69,7 +69,7 @@ impl<const W: usize> State<W> {
             state.cost += state.nodes[node].cost;
         }
         if state.bonds.count {
-            // Each bond is seen from both its ends.
+            // Each pair is counted from both ends.
             let bonds = (0..state.at.len()).map(|replica| state.bonds_cost(replica, state.at(replica)));
             state.cost += bonds.sum::<i64>() / 2;
         }
@@ -98,28 +98,29 @@ impl<const W: usize> State<W> {
         self.at.len()
     }
 
-    /// Whether anything costs but loads, leftovers and moves.
+    /// Returns `true` if there are costs other than load, balance and moves.
     pub(super) fn has_more_than_loads(&self) -> bool {
         self.bonds.count || self.tables.has_upkeep
     }
 
-    /// Whether a node costs something because it runs, whatever it runs.
+    /// Returns `true` if any node has an idle cost.
     pub(super) fn nodes_cost_idle(&self) -> bool {
         self.tables.has_upkeep && self.tables.upkeep.iter().any(|upkeep| upkeep.idle > 0)
     }
 
-    /// What a node costs because it runs.
+    /// Returns the cost that a node has as soon as it runs any replica.
     pub(super) fn idle_cost(&self, node: usize) -> i64 {
         self.tables.upkeep[node].idle
     }
 
-    /// Whether at least half of a node is safe: what replicas cost there by their share of that is limited.
+    /// Returns `true` if at least half of a node's capacity is safe, which bounds the penalty on its
+    /// replicas.
     pub(super) fn can_be_priced(&self, node: usize) -> bool {
         let of = &self.tables.problem.nodes[node];
         of.safe.first().zip(of.capacity.first()).is_some_and(|(safe, has)| *safe > 0 && *safe >= has / 2)
     }
 
-    /// Has replicas cost more on a node, by `times` its idle power for all that is safe there.
+    /// Penalises replicas on a node: using its whole safe capacity costs an extra `times` its idle cost.
     pub(super) fn price(&mut self, node: usize, times: f64) {
         let upkeep = &self.tables.upkeep[node];
         let there = &mut self.nodes[node];
@@ -148,15 +149,15 @@ impl<const W: usize> State<W> {
         self.nodes[node].cost
     }
 
-    /// What a node costs above the least that the whole fleet could have it cost. Where more is asked for than is safe, what a
-    /// node leaves of that is as much too much elsewhere.
+    /// Returns a node's cost above the best achievable for it. If total demand exceeds the safe capacity,
+    /// safe capacity unused here means equal overload elsewhere, so it counts too.
     pub(super) fn excess(&self, node: usize) -> i64 {
         let there = &self.nodes[node];
         let spared = there.slack.iter().zip(&self.tables.scarce);
         there.cost + spared.map(|(left, weight)| i64::from(*left) * i64::from(*weight)).sum::<i64>()
     }
 
-    /// The node of each replica, by the problem's numbers.
+    /// Writes the node of each replica, indexed by the problem's replica numbers.
     pub(super) fn write(&self, placement: &mut Vec<u32>) {
         placement.resize(self.at.len(), 0);
         for (number, node) in self.tables.numbers.iter().zip(&self.at) {
@@ -164,18 +165,18 @@ impl<const W: usize> State<W> {
         }
     }
 
-    /// The node that such a placement gives a replica.
+    /// Returns a replica's node in a placement that is indexed by the problem's replica numbers.
     pub(super) fn read(&self, placement: &[u32], replica: usize) -> usize {
         placement[self.tables.numbers[replica] as usize] as usize
     }
 
-    /// What a replica costs on a node by where others are.
+    /// Returns a replica's pairwise cost on `node`.
     #[inline(always)]
     fn bonds_cost(&self, replica: usize, node: usize) -> i64 {
         self.bonds.cost(&self.tables, &self.at, replica, node)
     }
 
-    /// What a node costs that has `slack` left, and so many replicas.
+    /// Returns the cost of a node with the given slack and number of replicas.
     #[inline(always)]
     fn node_cost(&self, node: usize, slack: &Row<W>, replicas: usize) -> i64 {
         let mut load = 0_u64;
@@ -196,14 +197,15 @@ impl<const W: usize> State<W> {
         cost
     }
 
-    /// What `free` of a node changes by when a replica comes or leaves: not by what it keeps there as long as it is away.
+    /// Returns the change in a node's `free` when the replica arrives or leaves. At its origin this excludes
+    /// transient resources, which it occupies even while away.
     #[inline(always)]
     pub(super) fn room(&self, replica: usize, node: usize) -> Row<W> {
         let there = &self.tables.replicas[replica];
         if there.home as usize == node { masked(&there.demand, &self.tables.returned) } else { there.demand }
     }
 
-    /// What it costs that a replica is on a node that may not be its home.
+    /// Returns the move cost of having a replica on `node`; zero at its origin.
     #[inline(always)]
     pub(super) fn away(&self, replica: usize, node: usize) -> i64 {
         let (there, problem) = (&self.tables.replicas[replica], &self.tables.problem);
@@ -215,7 +217,7 @@ impl<const W: usize> State<W> {
             + i64::from(distance) * i64::from(problem.distance_weight)
     }
 
-    /// What each node has for those that come, once all have left it that are there.
+    /// Returns each node's capacity for incoming replicas if all its current replicas left.
     pub(super) fn rooms(&self) -> Vec<Row<W>> {
         let room = |(node, there): (&Node<W>, &super::problem::Node)| {
             let returned = masked(&less(&row(&there.capacity), &node.free), &self.tables.returned);
@@ -224,7 +226,7 @@ impl<const W: usize> State<W> {
         self.nodes.iter().zip(&self.tables.problem.nodes).map(room).collect()
     }
 
-    /// Whether a replica could be on a node that is not its home, and has so much room.
+    /// Returns `true` if a replica could move to a node, other than its origin, that has `room` free.
     pub(super) fn could_have(&self, replica: usize, node: usize, room: &Row<W>) -> bool {
         let there = &self.tables.replicas[replica];
         there.home as usize != node
@@ -233,8 +235,7 @@ impl<const W: usize> State<W> {
             && !self.bonds.is_barred(there.service, node)
     }
 
-    /// What each replica takes of a mean node's room for those that come, of those resources that stay behind: the largest
-    /// share.
+    /// Returns each replica's largest share of an average node's free transient resources.
     #[allow(clippy::cast_possible_truncation)]
     pub(super) fn volumes(&self) -> impl Iterator<Item = f32> {
         let all = |kind: usize| self.nodes.iter().map(|node| f64::from(node.free[kind])).sum::<f64>();
@@ -246,7 +247,7 @@ impl<const W: usize> State<W> {
         })
     }
 
-    /// Whether something lacks that replicas leave behind when they move.
+    /// Returns `true` if `left` is short of a transient resource.
     #[inline(always)]
     pub(super) fn lacks_what_stays(&self, left: &Row<W>) -> bool {
         let returned = masked(left, &self.tables.returned);
@@ -258,53 +259,53 @@ impl<const W: usize> State<W> {
         all_there(&self.left_with(replica, node))
     }
 
-    /// What would be free on a node if a replica came, below zero if there is no room.
+    /// Returns a node's free capacity after adding a replica; negative if it does not fit.
     #[inline(always)]
     pub(super) fn left_with(&self, replica: usize, node: usize) -> Row<W> {
         less(&self.nodes[node].free, &self.room(replica, node))
     }
 
-    /// What a shift would cost, but for what [`Rules`] count.
+    /// Returns the cost change of a shift, excluding [`Rules`].
     #[inline(always)]
     pub(super) fn shift_cost(&self, replica: usize, to: usize) -> i64 {
         self.shift_change(replica, to).total
     }
 
-    /// The part of [`Self::shift_cost`] that is the same wherever a replica goes,
+    /// Returns the part of [`Self::shift_cost`] that does not depend on the target.
     pub(super) fn leave_cost(&self, replica: usize) -> i64 {
         let from = self.at(replica);
         self.cost_without(replica, from) - self.nodes[from].cost - self.stay_cost(replica, from)
     }
 
-    /// and the rest of it.
+    /// Returns the part of the shift cost that depends on the target.
     #[inline(always)]
     pub(super) fn come_cost(&self, replica: usize, to: usize) -> i64 {
         self.cost_with(replica, to) - self.nodes[to].cost + self.stay_cost(replica, to)
     }
 
-    /// What the node of a replica costs without it.
+    /// Returns the cost of a replica's node without that replica.
     #[inline(always)]
     fn cost_without(&self, replica: usize, from: usize) -> i64 {
         let slack = plus(&self.nodes[from].slack, &self.tables.replicas[replica].demand);
         self.node_cost(from, &slack, self.lists[from].len() - 1)
     }
 
-    /// What another node costs with it.
+    /// Returns the cost of node `to` with the replica added.
     #[inline(always)]
     fn cost_with(&self, replica: usize, to: usize) -> i64 {
         let slack = less(&self.nodes[to].slack, &self.tables.replicas[replica].demand);
         self.node_cost(to, &slack, self.lists[to].len() + 1)
     }
 
-    /// The most that changing places could save of what a replica costs, with all that its node does but idle. Of most it is
-    /// nothing, and that is found sooner than what a change would cost.
+    /// Returns an upper bound on a swap's saving for this replica: its pairwise cost plus its node's non-idle
+    /// cost. It is zero for most replicas, and cheaper to compute than the swap's cost.
     pub(super) fn leeway(&self, replica: usize) -> i64 {
         let node = self.at(replica);
         let bonds = if self.bonds.count { self.bonds_cost(replica, node) } else { 0 };
         self.nodes[node].cost - self.idle_cost(node) + bonds
     }
 
-    /// What a replica costs on a node by where it was, and where others are.
+    /// Returns a replica's move cost plus its pairwise cost on `node`.
     #[inline(always)]
     fn stay_cost(&self, replica: usize, node: usize) -> i64 {
         self.away(replica, node) + if self.bonds.count { self.bonds_cost(replica, node) } else { 0 }
@@ -318,20 +319,20 @@ impl<const W: usize> State<W> {
         Change { here, there, total: loads + self.stay_cost(replica, to) - self.stay_cost(replica, from) }
     }
 
-    /// Whether a replica would fit on a node that another one has left.
+    /// Returns `true` if a replica would fit on a node after `leaver` has left it.
     pub(super) fn fits_without(&self, replica: usize, node: usize, leaver: usize) -> bool {
         let left = plus(&self.nodes[node].free, &self.room(leaver, node));
         all_there(&less(&left, &self.room(replica, node)))
     }
 
-    /// Whether two replicas fit on each other's nodes.
+    /// Returns `true` if two replicas fit on each other's nodes.
     #[inline(always)]
     pub(super) fn swap_fits(&self, one: usize, other: usize) -> bool {
         let (here, there) = (self.at(one), self.at(other));
         all_there(&self.free_after(here, one, other)) && all_there(&self.free_after(there, other, one))
     }
 
-    /// What is free on a node once one replica has left it and another has come.
+    /// Returns a node's free capacity after one replica leaves and another arrives.
     #[inline(always)]
     fn free_after(&self, node: usize, leaves: usize, comes: usize) -> Row<W> {
         less(&plus(&self.nodes[node].free, &self.room(leaves, node)), &self.room(comes, node))
@@ -355,14 +356,14 @@ impl<const W: usize> State<W> {
         Change { here, there, total: loads + away + bonds }
     }
 
-    /// Whether more than a lack of room keeps a replica from a node: it is to stay where it is, its service may not have the
-    /// node, has replicas enough there, or talks to others that are too far away.
+    /// Returns `true` if something other than capacity keeps a replica off a node: it is pinned, its service
+    /// is not allowed there or has reached its per-node limit, or a channel partner is too far away.
     #[inline(always)]
     pub(super) fn is_barred(&self, replica: usize, node: usize) -> bool {
         self.is_barred_once(replica, node, 0)
     }
 
-    /// The same once so many others of its service have left the node.
+    /// Like `is_barred`, but after `have_left` replicas of the same service have left the node.
     #[inline(always)]
     fn is_barred_once(&self, replica: usize, node: usize, have_left: u32) -> bool {
         let service = self.tables.replicas[replica].service;
@@ -375,7 +376,8 @@ impl<const W: usize> State<W> {
             || self.keeps_away(replica, node)
     }
 
-    /// Whether its service keeps a replica from a node. Who was there first may stay, or come back.
+    /// Returns `true` if the service's allowed nodes or delay limits exclude `node`. A replica's origin
+    /// always counts as an allowed node.
     #[inline(always)]
     fn keeps_away(&self, replica: usize, node: usize) -> bool {
         let service = self.tables.replicas[replica].service;
@@ -384,7 +386,7 @@ impl<const W: usize> State<W> {
                 || !self.bonds.is_near(&self.tables, &self.at, service, node))
     }
 
-    /// Whether a replica that was moved without a look may be where it is.
+    /// Returns `true` if a replica that was moved without checks is allowed where it is now.
     pub(super) fn is_possible(&self, replica: usize) -> bool {
         let service = self.tables.replicas[replica].service;
         let here = self.at[replica];
@@ -396,22 +398,22 @@ impl<const W: usize> State<W> {
             && !self.keeps_away(replica, here as usize)
     }
 
-    /// Moves a replica, whether it fits or not.
+    /// Moves a replica without checking that it fits.
     pub(super) fn apply(&mut self, replica: usize, to: usize) {
         let change = self.shift_change(replica, to);
         self.rules.moved(&self.tables.replicas[replica], self.at(replica), to);
         self.put(replica, to, &change);
     }
 
-    /// Moves a replica if there is room, no rule is broken, and it costs at most `limit` more. What costs least to know is
-    /// looked at first.
+    /// Moves a replica if it fits, breaks no rule, and raises the cost by at most `limit`. The cheapest
+    /// checks run first.
     #[inline(always)]
     pub(super) fn try_shift(&mut self, replica: usize, to: usize, limit: i64) -> bool {
         if !self.fits(replica, to) {
             return false;
         }
         let change = self.shift_change(replica, to);
-        // A service that has moved one replica fewer may lower the rules' cost by as much as one more raises it.
+        // Returning a replica to its origin can lower the rules' cost by up to one service weight.
         if change.total > limit + self.service_weight() || self.is_barred(replica, to) {
             return false;
         }
@@ -426,7 +428,7 @@ impl<const W: usize> State<W> {
         true
     }
 
-    /// The same for two replicas that change places.
+    /// Like `try_shift`, but swaps two replicas.
     #[inline(always)]
     pub(super) fn try_swap(&mut self, one: usize, other: usize, limit: i64) -> bool {
         if !self.swap_fits(one, other) {
@@ -497,15 +499,16 @@ impl<const W: usize> State<W> {
         }
     }
 
-    /// Some replica of the same service, or of one that needs it or that it needs.
+    /// Returns a random replica of the same service, or of one connected to it by a dependency or channel.
     pub(super) fn kin(&self, replica: usize, dice: u64) -> usize {
         let service = self.rules.kin(self.tables.replicas[replica].service, (dice >> 32) as u32) as usize;
         let (first, end) = (self.tables.first[service] as usize, self.tables.first[service + 1] as usize);
-        // A service without replicas has no kin.
+        // The chosen service may have no replicas.
         if first == end { replica } else { first + (dice & 0xffff_ffff) as usize % (end - first) }
     }
 
-    /// Replicas whose costs change when one moves, wherever they are: of its service, and of those it talks to.
+    /// Returns the replicas whose pairwise cost changes when this one moves: those of its service and of its
+    /// channel partners.
     pub(super) fn bound(&self, replica: usize) -> impl Iterator<Item = usize> {
         let service = self.tables.replicas[replica].service;
         let services =
@@ -513,7 +516,8 @@ impl<const W: usize> State<W> {
         services.into_iter().flatten().flat_map(|service| self.tables.members(service))
     }
 
-    /// Replicas that rules may let move only once this one has moved: of its service, and of those that need each other.
+    /// Returns the replicas that rules may block until this one has moved: those of its service and of its
+    /// dependency partners.
     pub(super) fn connected(&self, replica: usize) -> impl Iterator<Item = usize> {
         let service = self.tables.replicas[replica].service;
         std::iter::once(service)
@@ -521,7 +525,8 @@ impl<const W: usize> State<W> {
             .flat_map(|service| self.tables.members(service))
     }
 
-    /// Whether no rule of services is broken by a replica that has come from a node, once all of a step has been applied.
+    /// Returns `true` if a replica's move from `from` breaks no service rule. Call it after the whole step is
+    /// applied.
     #[inline(always)]
     pub(super) fn keeps_rules(&self, replica: usize, from: usize) -> bool {
         self.rules.hold(self.tables.replicas[replica].service, from, self.at(replica))

@@ -1,54 +1,55 @@
-//! The problem as the search reads it: replicas of a service side by side, and amounts in rows of a length that is known
-//! when compiled, so that a node is compared in a few instructions.
+//! The problem in the search's layout. A service's replicas are adjacent, and resource amounts are
+//! fixed-length rows, so that checking a node takes only a few instructions.
 
 use super::problem::{Node, Problem};
 
-/// An amount of each resource, and zeros to the end.
+/// An amount of each resource, padded with zeros.
 pub(super) type Row<const W: usize> = [i32; W];
 
-/// A replica, in whole lines of the cache: a step looks at any of them.
+/// A replica, aligned to cache lines because steps access replicas at random.
 #[derive(Clone, Copy)]
 #[repr(align(64))]
 pub(super) struct Replica<const W: usize> {
     pub(super) demand: Row<W>,
     pub(super) service: u32,
-    /// Where it is before anything moves.
+    /// The replica's node before the search.
     pub(super) home: u32,
     pub(super) move_cost: u32,
     pub(super) pinned: bool,
 }
 
-/// What never changes while a search runs.
+/// The data that stays constant during a search.
 pub(super) struct Tables<const W: usize> {
-    /// Of each replica here, the problem's number.
+    /// For each replica here, its number in the problem.
     pub(super) numbers: Vec<u32>,
     pub(super) replicas: Vec<Replica<W>>,
-    /// Where the replicas of each service begin, and where the last ones end.
+    /// Index of each service's first replica, followed by the total number of replicas.
     pub(super) first: Vec<u32>,
     pub(super) load_weights: [u32; W],
-    /// The same of those resources of which more is asked for than is safe on all nodes together, and zero for others.
+    /// Load weights of the resources whose total demand exceeds the total safe capacity; zero for the others.
     pub(super) scarce: [u32; W],
-    /// All ones for what a replica gives back as soon as it leaves, zero for what it keeps until all moves are done.
+    /// Mask with all ones for resources that are freed as soon as a replica leaves, and zero for transient
+    /// ones.
     pub(super) returned: Row<W>,
-    /// Of each node: what there is above what is safe.
+    /// For each node, its capacity above the safe level.
     pub(super) margins: Vec<Row<W>>,
     pub(super) zones: Vec<u32>,
     pub(super) clusters: Vec<u32>,
-    /// What running costs on each node.
+    /// The running costs of each node.
     pub(super) upkeep: Vec<Upkeep>,
-    /// Whether that is anything.
+    /// True if any node has running costs.
     pub(super) has_upkeep: bool,
     pub(super) problem: std::sync::Arc<Problem>,
 }
 
-/// What a node costs because it runs.
+/// A node's running costs: power and price.
 #[derive(Clone, Copy)]
 pub(super) struct Upkeep {
-    /// As soon as it has a replica.
+    /// Cost as soon as the node has a replica.
     pub(super) idle: i64,
-    /// For each unit used of the first resource,
+    /// Cost per unit used of the first resource.
     pub(super) unit: i64,
-    /// which is what is safe less what is left of that.
+    /// Safe capacity of the first resource; the amount used is this minus the slack.
     pub(super) safe: i32,
 }
 
@@ -118,7 +119,7 @@ impl Upkeep {
     }
 }
 
-/// Names of places, as numbers from zero without gaps.
+/// Maps zone or cluster ids to consecutive numbers from zero.
 fn dense(names: impl Iterator<Item = u32> + Clone) -> Vec<u32> {
     let mut known: Vec<u32> = names.clone().collect();
     known.sort_unstable();
@@ -128,7 +129,7 @@ fn dense(names: impl Iterator<Item = u32> + Clone) -> Vec<u32> {
         .collect()
 }
 
-/// Amounts as the search counts them; [`super::Search::new`] has seen that they fit.
+/// Converts amounts to a row; [`super::Search::new`] has checked that they are in range.
 pub(super) fn row<const W: usize>(amounts: &[u32]) -> Row<W> {
     let mut row = [0; W];
     for (there, amount) in row.iter_mut().zip(amounts) {
@@ -152,7 +153,7 @@ pub(super) fn masked<const W: usize>(a: &Row<W>, mask: &Row<W>) -> Row<W> {
     std::array::from_fn(|k| a[k] & mask[k])
 }
 
-/// Whether none is below zero.
+/// Returns `true` if no amount is negative.
 #[inline(always)]
 pub(super) fn all_there<const W: usize>(a: &Row<W>) -> bool {
     let mut signs = 0;

@@ -1,5 +1,5 @@
-//! Small random problems: what the search says of a placement is what the judge says, and where all placements can be
-//! looked at, it finds the best one.
+//! Tests on small random problems: the search's costs agree with the checker's, and it finds the optimum
+//! where all placements can be enumerated.
 
 #![allow(clippy::cast_possible_truncation)]
 
@@ -7,8 +7,8 @@ use fastrand::Rng;
 
 use super::*;
 
-/// Every rule and every cost, on few nodes. Where replicas are now is allowed, because each service asks for no more
-/// zones than it has, and needs others only where they are.
+/// Returns a small problem with every constraint and cost, and an initial placement. The placement is valid
+/// because each service's zone and dependency constraints are derived from it.
 pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>, Vec<u32>) {
     let mut rng = Rng::with_seed(seed);
     let kinds = rng.usize(1..=5);
@@ -34,7 +34,7 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
             move_cost: rng.u32(0..20),
             pinned: rng.u8(..) < 16,
         });
-        // Two of a service are never on one node.
+        // Two replicas of a service never start on the same node.
         before.push(((service + at % 2 * (1 + rng.usize(0..nodes - 1))) % nodes) as u32);
     }
     for node in 0..nodes {
@@ -134,7 +134,7 @@ fn search_of_few_replicas_finds_the_best_of_all_placements() {
         });
         searched(&problem, &before, *seed, 300).1 == all.min().unwrap()
     };
-    // Where rules let all six move only at once, that is a step which is almost never drawn.
+    // If the rules only let all six replicas move at once, that step is almost never drawn.
     let missed: Vec<u64> = (0..12).filter(|seed| !is_best(seed)).collect();
     assert!(missed.len() <= 2, "{missed:?}");
 }
@@ -149,7 +149,7 @@ fn search_with_the_same_seed_finds_the_same() {
 #[ignore = "full tier: .ci/run"]
 #[test]
 fn search_that_joins_another_goes_on_from_there_and_still_keeps_all_rules() {
-    // So many that there is time for a single run.
+    // Enough replicas that there is time for only one run.
     let (problem, before) = problem(2, 30, 300);
     let mut searches = [7, 8].map(|seed| Search::new(&problem, &before, seed).unwrap());
     searches.iter_mut().for_each(|search| (0..10).for_each(|block| search.advance(f64::from(block) / 20.0)));
@@ -170,7 +170,7 @@ fn search_from_a_placement_that_is_not_allowed_is_refused() {
     assert!(matches!(Search::new(&problem, &before, 1), Err(Refused::Broken(_))));
 }
 
-/// Two nodes with 10 of a resource and a service with a replica on the first, which asks for 5.
+/// Returns two nodes with 10 of one resource, and one service with a replica that requests 5.
 fn small() -> Problem {
     let node = Node { capacity: vec![10], safe: vec![10], ..Node::default() };
     Problem {

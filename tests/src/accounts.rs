@@ -1,7 +1,9 @@
-//! The accounts: every process belongs to a promise, every promise is kept, none is lost or made twice.
+//! Invariants between journals and processes: every process belongs to a promise, every promise is kept, and
+//! none is lost or made twice. A promise is a node's commitment to run a replica under a fencing token.
 //!
-//! [`audit`] and [`continued`] hold at any moment, also in the middle of a crash; [`balance`] and [`undecided_ends`] hold
-//! once the fleet is at rest, [`resurrected`] once a deletion was complete. Each names everything it finds wrong.
+//! [`audit`] and [`continued`] hold at any moment, even during a crash. [`balance`] and [`undecided_ends`]
+//! hold once the fleet has settled, and [`resurrected`] once a deletion is complete. Each returns all
+//! violations that it finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,8 +15,8 @@ use codeco_protocol::token::Token;
 use crate::books::promise;
 use crate::{Books, LedgerBook, Promise, Trouble, WorkloadProcess, workloads};
 
-/// Everything wrong now with the running fleet in `state`, by the rules that hold at any moment. Returns the books, for
-/// [`continued`].
+/// Checks the invariants that hold at any moment, for the running fleet in `state`. Returns the journals, for
+/// [`continued`], and the violations.
 ///
 /// # Errors
 /// [`Trouble`]: a journal cannot be read.
@@ -27,8 +29,9 @@ pub fn audit(state: &Path) -> Result<(Books, Vec<String>), Trouble> {
     Ok((after, found))
 }
 
-/// Processes that no journal answers for. `before` was read before the processes were looked at, `after` later: a
-/// promise is written before its process starts, and closed only when its process is proven gone.
+/// Finds processes that no journal accounts for. `before` must be read before the process scan and `after`
+/// after it: a promise is journalled before its process starts, and closed only once the process is proven
+/// gone.
 #[must_use]
 pub fn unpromised(processes: &[WorkloadProcess], before: &Books, after: &Books) -> Vec<String> {
     let mut found = Vec::new();
@@ -56,7 +59,7 @@ fn has(promises: &BTreeSet<Promise>, replica: &str, token: &str) -> bool {
     promises.iter().any(|promise| promise.replica == replica && promise.token.to_string() == token)
 }
 
-/// Promises made twice: of a closed token, or of one token by two nodes.
+/// Finds promises made twice: after their token was closed, or by two nodes under one token.
 #[must_use]
 pub fn histories(books: &Books) -> Vec<String> {
     let mut found = Vec::new();
@@ -86,7 +89,7 @@ pub fn histories(books: &Books) -> Vec<String> {
     found
 }
 
-/// What was written once and is gone: every journal must begin with all that it held at an earlier look.
+/// Finds lost records: every journal must begin with all the records that it held earlier.
 #[must_use]
 pub fn continued(earlier: &Books, now: &Books) -> Vec<String> {
     let lost = |node: &String, old: &LedgerBook| {
@@ -96,8 +99,8 @@ pub fn continued(earlier: &Books, now: &Books) -> Vec<String> {
     earlier.ledgers.iter().filter_map(|(node, old)| lost(node, old)).collect()
 }
 
-/// What was ended though it is wanted and nothing newer was decided. Only of a fleet at rest: while things move, what is
-/// newer may still be on its way.
+/// Finds copies that were closed although their replica is wanted and has no newer token. Valid only for a
+/// settled fleet; before that, the newer decision may still be in flight.
 #[must_use]
 pub fn undecided_ends(books: &Books) -> Vec<String> {
     let mut kept: BTreeMap<&str, Token> = BTreeMap::new();
@@ -121,7 +124,7 @@ pub fn undecided_ends(books: &Books) -> Vec<String> {
     found
 }
 
-/// What is left of, or was promised again to, an application whose deletion was complete at an earlier look.
+/// Finds leftovers and new promises of an application whose deletion was complete in `earlier`.
 #[must_use]
 pub fn resurrected(earlier: &Books, now: &Books, app_uid: &str) -> Vec<String> {
     let is_of_app = |replica: &str| replica.rsplit_once('/').is_some_and(|(uid, _)| uid == app_uid);
@@ -142,8 +145,8 @@ pub fn resurrected(earlier: &Books, now: &Books, app_uid: &str) -> Vec<String> {
     found
 }
 
-/// Everything wrong with a fleet at rest: the home's mandates, the leads', the promises and the process groups must be
-/// the same list.
+/// Finds mismatches in a settled fleet. The home's mandates, the leads' mandates, the promises and the
+/// process groups must correspond one to one.
 #[must_use]
 pub fn balance(books: &Books, processes: &[WorkloadProcess]) -> Vec<String> {
     let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! What the members of a fleet have written down, read from copies of their journals.
+//! The persisted state of a fleet's members, read from copies of their journals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,60 +20,60 @@ use codeco_protocol::wire::WireMessage;
 
 use crate::Trouble;
 
-/// A replica under a token.
+/// A node's commitment to run a replica under a fencing token.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Promise {
     /// `APP-UID/SERVICE-INDEX`.
     pub replica: String,
-    /// The token.
+    /// The fencing token.
     pub token: Token,
 }
 
-/// A node's journal.
+/// The contents of a node's ledger journal.
 #[derive(Debug, Clone)]
 pub struct LedgerBook {
     /// Cluster of the node.
     pub cluster: String,
-    /// Mark of its guard; empty before its guard has first run.
+    /// Id that its guard marks processes with; empty until the guard has first run.
     pub mark: String,
-    /// Everything written.
+    /// All records.
     pub records: Vec<LedgerRecord>,
-    /// What the node holds, as the product itself reads its journal.
+    /// The replicas that the node holds, as the product's own recovery code computes them.
     pub held: BTreeMap<String, (Token, HeldPhase)>,
 }
 
-/// The journals of all homes together: the replicas that are wanted.
+/// The merged journals of all homes: the wanted replicas.
 #[derive(Debug, Clone, Default)]
 pub struct HomeBook {
-    /// Replica, the home's epoch, and its mandate with the cluster that has it.
+    /// By replica: the home's epoch, and the mandate with the cluster that holds it.
     pub replicas: BTreeMap<String, (Epoch, Option<(MandateId, String)>)>,
-    /// Mandates that are wanted back.
+    /// Number of mandates that are being recalled.
     pub leaving: usize,
-    /// Replica, and the number of members that keep a copy in which it has a mandate.
+    /// By replica: the number of keepers whose backup contains a mandate for it.
     pub copied: BTreeMap<String, usize>,
 }
 
-/// The books of all members.
+/// The journals of all members.
 #[derive(Debug, Clone)]
 pub struct Books {
     /// By node, `CLUSTER-NODE`.
     pub ledgers: BTreeMap<String, LedgerBook>,
-    /// By cluster: what its lead has mandates for.
+    /// By cluster: the mandates that its lead holds.
     pub leads: BTreeMap<String, BTreeMap<String, (Epoch, MandateId)>>,
-    /// What the homes want: the hub, and every agent that was given an application.
+    /// The desired state at all homes: the hub, and every agent that was given an application.
     pub home: HomeBook,
 }
 
 impl LedgerBook {
-    /// Reads what is in the state folder of a node of `cluster`.
+    /// Reads the journal in the state folder of a node of `cluster`.
     ///
     /// # Errors
-    /// [`Trouble`]: its journal does not check.
+    /// [`Trouble`]: the journal is corrupt.
     pub fn read(folder: &Path, cluster: String) -> Result<Self, Trouble> {
         ledger(folder, cluster)
     }
 
-    /// Everything ever promised.
+    /// All promises ever committed.
     #[must_use]
     pub fn committed(&self) -> BTreeSet<Promise> {
         let pick = |record: &LedgerRecord| match record {
@@ -83,7 +83,7 @@ impl LedgerBook {
         self.records.iter().filter_map(pick).collect()
     }
 
-    /// Everything ever closed.
+    /// All promises ever closed.
     #[must_use]
     pub fn closed(&self) -> BTreeSet<Promise> {
         let pick = |record: &LedgerRecord| match record {
@@ -99,14 +99,14 @@ pub(crate) fn promise(replica: &ReplicaId, token: Token) -> Promise {
 }
 
 impl Books {
-    /// Reads the books of the fleet in the folder `state`. The members may go on writing meanwhile.
+    /// Reads the journals of the fleet in the folder `state`. The members may keep writing meanwhile.
     ///
     /// # Errors
-    /// [`Trouble`]: a journal is missing or does not check.
+    /// [`Trouble`]: a journal is missing or corrupt.
     pub fn read(state: &Path) -> Result<Self, Trouble> {
         let (mut ledgers, mut leads) = (BTreeMap::new(), BTreeMap::new());
         let mut book = HomeBook::default();
-        // Of a hub that has lost its disk nothing is left before it is given something to do.
+        // A hub that lost its disk has no journal until it has something to record.
         let hub = state.join("hub").join("home.journal");
         if hub.exists() {
             note_home(&copy(&hub)?, &mut book);
@@ -122,7 +122,7 @@ impl Books {
                 let records: Vec<ElectionRecord> = copy(&election)?;
                 let written =
                     Written::read(&records).map_err(|e| Trouble::Accounts(vec![format!("{name}: {e}")]))?;
-                // Whoever has the most records was or is the lead.
+                // The member with the latest log position is or was the lead.
                 let known = furthest.entry(cluster.clone()).or_default();
                 if written.last >= *known {
                     *known = written.last;
@@ -145,7 +145,7 @@ impl Books {
     }
 }
 
-/// Opening a journal cuts off what a crash has torn, so a copy is opened.
+/// Reads a copy of a journal, because opening a journal truncates a torn tail.
 fn copy<R: WireMessage>(path: &Path) -> Result<Vec<R>, Trouble> {
     let folder = tempfile::tempdir().map_err(Trouble::file(path))?;
     let to = folder.path().join("journal");
@@ -192,7 +192,7 @@ fn lead_mandates(records: &[LeadRecord]) -> BTreeMap<String, (Epoch, MandateId)>
     mandates
 }
 
-/// Adds what one home wants. Where two speak for one application, the later epoch does.
+/// Adds the replicas that one home wants. If two homes claim an application, the later epoch wins.
 fn note_home(records: &[HomeRecord], book: &mut HomeBook) {
     let home = Home::recover(HomeConfig::new(MemberId(0), 0), records);
     for (uid, app) in home.copies().filter_map(|(uid, copy)| Some((uid, copy.app(uid)?))) {
@@ -206,7 +206,7 @@ fn note_home(records: &[HomeRecord], book: &mut HomeBook) {
             let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
             let mandate = entry.mandate.as_ref();
             if !app.wants(service, *index) || mandate.is_some_and(|mandate| mandate.recalling) {
-                // The number of its last mandate stays behind, so that it is never given again.
+                // An unwanted replica keeps an entry, so that its last mandate number is never reused.
                 book.leaving += usize::from(mandate.is_some());
                 continue;
             }

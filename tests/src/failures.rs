@@ -1,8 +1,8 @@
-//! Every line of `docs/failures.md` names tests, and each of them exists.
+//! Checks that every table row of `docs/failures.md` names tests, and that these exist.
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Columns of a line of a table.
+/// Columns per table row.
 const COLUMNS: usize = 4;
 
 fn docs() -> PathBuf {
@@ -22,7 +22,7 @@ fn links(text: &str) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// Whether a file has a test of that name: the attribute stands right before it.
+/// Returns `true` if `source` defines a test called `name`.
 fn has_test(source: &str, name: &str) -> bool {
     let lines: Vec<&str> = source.lines().map(str::trim).collect();
     let is_it = |line: &str| {
@@ -30,13 +30,13 @@ fn has_test(source: &str, name: &str) -> bool {
         rest.and_then(|rest| rest.strip_prefix(name)).is_some_and(|rest| rest.starts_with('('))
     };
     lines.windows(2).any(|pair| is_it(pair[1]) && pair[0].starts_with("#[") && pair[0].contains("test"))
-        // Stories, which stand in the table of their module.
+        // Stories are listed in the table of their module.
         || lines.concat().contains(&format!("story!({name},"))
-        // Tests that a macro makes: name and target.
+        // Macro-generated tests are listed as `name: "target"`.
         || lines.iter().any(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(": \"")))
 }
 
-/// What is wrong with a page.
+/// Returns the problems found in a page.
 fn found(page: &str) -> Vec<String> {
     let mut found = Vec::new();
     let rows = page.lines().filter(|line| line.starts_with('|') && !line.starts_with("|---"));

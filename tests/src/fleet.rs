@@ -1,4 +1,4 @@
-//! A fleet under test, spoken to as people do.
+//! A fleet under test, driven through the `codeco` command and the API as a user would.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,9 +16,9 @@ use crate::accounts::{audit, balance};
 use crate::story::is_story;
 use crate::{Books, Lease, Trouble, host, mentioning, until, workloads};
 
-/// Names the program under test.
+/// Environment variable with the path of the program under test.
 pub(crate) const PROGRAM_VARIABLE: &str = "CODECO_PROGRAM";
-/// Lines of each log that a failure shows.
+/// Lines shown from the end of each log on failure.
 const LOG_LINES: usize = 12;
 
 /// The command under test: `CODECO_PROGRAM`, or the one that was built with the stories.
@@ -31,18 +31,19 @@ pub fn program() -> &'static str {
     PROGRAM.get_or_init(|| std::env::var(PROGRAM_VARIABLE).expect("the program under test"))
 }
 
-/// What fleet to run.
+/// Size and lease length of a test fleet.
 #[derive(Debug, Clone, Copy)]
 pub struct Shape {
     /// Number of clusters.
     pub clusters: u32,
-    /// Number of nodes in each.
+    /// Number of nodes per cluster.
     pub nodes: u32,
-    /// Length of the leases of nodes.
+    /// Length of node leases.
     pub lease: Lease,
 }
 
-/// A hub and agents as processes of their own, with the runtime `process`. They and all they run end with this.
+/// A hub and agents as separate processes, with the runtime `process`. Dropping it ends them and all their
+/// workloads.
 #[derive(Debug)]
 pub struct Fleet {
     /// The processes.
@@ -63,7 +64,7 @@ impl Fleet {
         Self::start_with(shape, false)
     }
 
-    /// The same, where `faults` may be injected.
+    /// Like `start`, with fault injection enabled if `faults` is set.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -71,7 +72,7 @@ impl Fleet {
         Self::start_placed(shape, faults, |_| {})
     }
 
-    /// The same, with members somewhere else than on an address of their own on loopback: `place` says where.
+    /// Like `start_with`, but `place` may move members off their default loopback address before they start.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -120,8 +121,8 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Waits until every cluster has all the voters that its size is worth: before that, the loss of one is more than
-    /// it promises to bear.
+    /// Waits until every cluster has the full number of voters for its size. Until then it need not survive
+    /// the loss of a voter.
     fn wait_voters(&self, shape: Shape) -> Result<(), Trouble> {
         let wanted = match shape.nodes {
             0..3 => 1,
@@ -137,7 +138,8 @@ impl Fleet {
         })
     }
 
-    /// Has the command and this program ask the fleet as its hub wants it now: the hub first, then all agents.
+    /// Points the command and the API client at the fleet, with the hub's current credentials: the hub first,
+    /// then all agents.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -154,26 +156,26 @@ impl Fleet {
         )
     }
 
-    /// Length of the leases of nodes here.
+    /// Length of node leases in this fleet.
     #[must_use]
     pub fn lease(&self) -> Duration {
         self.lease
     }
 
-    /// The folder with everything.
+    /// The fleet's state folder.
     #[must_use]
     pub fn state(&self) -> &Path {
         &self.state
     }
 
-    /// The command with these arguments, not started yet.
+    /// Builds a `codeco` command without starting it.
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(program());
         command.args(arguments).env("CODECO_CONFIG", &self.contexts).env_remove("CODECO_CONTEXT");
         command
     }
 
-    /// Runs the command; returns what it prints.
+    /// Runs `codeco` and returns its standard output.
     ///
     /// # Errors
     /// [`Trouble::Command`].
@@ -188,7 +190,7 @@ impl Fleet {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Starts the command and does not wait.
+    /// Starts `codeco` without waiting for it.
     ///
     /// # Errors
     /// [`Trouble::Command`].
@@ -198,7 +200,7 @@ impl Fleet {
         command.spawn().map_err(|e| Trouble::Command { command: arguments.join(" "), said: e.to_string() })
     }
 
-    /// Runs the command as somebody who reaches that agent alone.
+    /// Runs `codeco` as a user who can reach only that agent.
     ///
     /// # Errors
     /// [`Trouble::Command`].
@@ -207,7 +209,7 @@ impl Fleet {
         self.ask("https://127.0.0.1:9", &[api], arguments)
     }
 
-    /// Runs the command as somebody who reaches the hub alone: no other member answers in its place.
+    /// Runs `codeco` as a user who can reach only the hub, so that no other member answers in its place.
     ///
     /// # Errors
     /// [`Trouble::Command`].
@@ -236,7 +238,7 @@ impl Fleet {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// The objects that `get KIND` lists, without starting a process for it.
+    /// Lists the objects of `get KIND` directly from the API, without starting a process.
     ///
     /// # Errors
     /// [`Trouble::Command`].
@@ -244,7 +246,7 @@ impl Fleet {
         self.api.list(kind).map_err(|said| Trouble::Command { command: format!("get {kind}"), said })
     }
 
-    /// The applications.
+    /// Lists the applications.
     ///
     /// # Errors
     /// [`Trouble::Command`].
@@ -252,7 +254,7 @@ impl Fleet {
         self.get("apps")
     }
 
-    /// The replicas.
+    /// Lists the replicas.
     ///
     /// # Errors
     /// [`Trouble::Command`].
@@ -260,8 +262,8 @@ impl Fleet {
         self.get("replicas")
     }
 
-    /// The ready replicas, once the process of each is known: a lead says that one is ready before its node's own word of
-    /// it has come.
+    /// Returns the ready replicas, once the process id of each is known. A lead may report a replica as ready
+    /// before the node's own report has arrived.
     ///
     /// # Errors
     /// [`Trouble::InVain`].
@@ -274,7 +276,7 @@ impl Fleet {
         })
     }
 
-    /// What applying the one application in `file` would do, once every cluster that is asked has answered in time.
+    /// Returns the plan for the single application in `file`, retrying until every cluster has bid in time.
     ///
     /// # Errors
     /// [`Trouble::InVain`].
@@ -288,7 +290,7 @@ impl Fleet {
         })
     }
 
-    /// The nodes.
+    /// Lists the nodes.
     ///
     /// # Errors
     /// [`Trouble::Command`].
@@ -306,10 +308,10 @@ impl Fleet {
         Ok(path.display().to_string())
     }
 
-    /// Waits until `look` says so.
+    /// Polls until the closure returns `Ok`.
     ///
     /// # Errors
-    /// [`Trouble::InVain`] with the ends of all logs.
+    /// [`Trouble::InVain`], with the tail of every log.
     pub fn until<T>(
         &self,
         what: &str,
@@ -323,11 +325,12 @@ impl Fleet {
         })
     }
 
-    /// Waits until the fleet is at rest with exactly these applications, and its accounts balance: name and number of
-    /// replicas of each.
+    /// Waits until the fleet has settled with exactly the `wanted` applications (name and replica count), and
+    /// its journals match its processes.
     ///
     /// # Errors
-    /// [`Trouble::InVain`], with what is still wrong; [`Trouble::Accounts`] for what must never be.
+    /// [`Trouble::InVain`] with the remaining mismatches; [`Trouble::Accounts`] if a safety invariant is
+    /// violated.
     pub fn settle(&self, wanted: &[(String, u32)]) -> Result<Books, Trouble> {
         self.until("every application is ready", |fleet| {
             let apps = fleet.apps().map_err(|e| e.to_string())?;
@@ -350,7 +353,7 @@ impl Fleet {
         })?
     }
 
-    /// The ends of all logs.
+    /// The tail of every log.
     #[must_use]
     pub fn logs(&self) -> String {
         let folder = self.state.join("logs");
@@ -365,7 +368,7 @@ impl Fleet {
         text
     }
 
-    /// Guards of this fleet.
+    /// Process ids of this fleet's guards.
     #[must_use]
     pub fn guards(&self) -> Vec<u32> {
         let agents = self.state.join("agents").display().to_string();
@@ -373,7 +376,7 @@ impl Fleet {
         mentioning(&agents).into_iter().filter(|(_, line)| of_guard(line)).map(|(pid, _)| pid).collect()
     }
 
-    /// Kills all guards; what they run dies with them, by the kernel's hand.
+    /// Kills all guards. The kernel then kills their workloads.
     ///
     /// # Errors
     /// [`Trouble::InVain`].
@@ -386,10 +389,10 @@ impl Fleet {
         })
     }
 
-    /// Stops the fleet in order; returns what is left of it: processes of members, guards and workloads.
+    /// Stops the fleet gracefully and returns any leftover processes of members, guards and workloads.
     ///
     /// # Errors
-    /// [`Trouble`]: the books cannot be read.
+    /// [`Trouble`]: the journals cannot be read.
     pub fn stop(&mut self) -> Result<Vec<String>, Trouble> {
         let killed = self.local.stop();
         let books = Books::read(&self.state)?;
@@ -403,7 +406,8 @@ impl Fleet {
 }
 
 impl Drop for Fleet {
-    /// A guard whose agent was killed keeps what may run without one: here nothing may.
+    /// Also kills guards and workloads, because a guard whose agent was killed keeps autonomous copies
+    /// running.
     fn drop(&mut self) {
         self.local.stop();
         let marks = Books::read(&self.state).map(|books| {
@@ -424,15 +428,16 @@ fn api(local: &LocalFleet) -> Result<Api, Trouble> {
         .map_err(|said| Trouble::Command { command: "(access to the API)".into(), said })
 }
 
-/// A folder for files and logs. Within a story it stays: the story's runner removes all of them, unless the story fails.
+/// Creates a temporary folder for files and logs. Within a story it is not removed on drop: the runner
+/// removes it, unless the story fails.
 ///
 /// # Errors
-/// The system's.
+/// If the folder cannot be created.
 pub fn folder(prefix: &str) -> std::io::Result<TempDir> {
     tempfile::Builder::new().prefix(prefix).disable_cleanup(is_story()).tempdir()
 }
 
-/// Kills one process; it may have ended by itself.
+/// Kills a process, which may already have exited.
 pub(crate) fn kill(pid: u32) {
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
         let _ = kill_process(pid, Signal::KILL);

@@ -1,5 +1,5 @@
-//! An application whose copies write down when they begin and when they are asked to end: what was there when, told by the
-//! work itself and not by a view of it, which hears of two nodes at two moments.
+//! An application whose copies log when they start and when they are asked to stop. This history comes from
+//! the workload itself, because a view learns of different nodes at different times.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,8 +7,8 @@ use std::path::Path;
 
 use crate::Trouble;
 
-/// Services `single` (fence) and `free` (autonomous) of three copies each, which write their history into `history`: a
-/// copy begins when its process was started, which is before it is ready, and ends when it has been told to.
+/// A manifest with the services `single` (fence) and `free` (autonomous), of three replicas each, that log to
+/// `history`. A copy begins when its process starts, before it is ready, and ends when it receives SIGTERM.
 #[must_use]
 pub fn app(history: &Path, version: u32) -> String {
     let service = |name: &str| {
@@ -49,25 +49,25 @@ spec:
     )
 }
 
-/// What a copy wrote.
+/// One line of the history: the start or end of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// When, in hundredths of a second since the machine's start.
+    /// Time in hundredths of a second since boot.
     pub at: u64,
-    /// Whether it begins, or ends.
+    /// True for a start, false for an end.
     pub begins: bool,
-    /// Its service.
+    /// The copy's service.
     pub service: String,
-    /// Its index.
+    /// The copy's replica index.
     pub index: u32,
-    /// The version of the application it belongs to.
+    /// The copy's application version.
     pub version: u32,
 }
 
-/// All that copies have written down. What is being written right now is left out.
+/// Reads the history, skipping a line that is still being written.
 ///
 /// # Errors
-/// If there is nothing to read.
+/// If the file cannot be read.
 pub fn history(path: &Path) -> Result<Vec<Line>, Trouble> {
     let text = fs::read_to_string(path).map_err(|source| Trouble::File { path: path.to_owned(), source })?;
     Ok(text.lines().filter_map(line).collect())
@@ -85,8 +85,9 @@ fn line(text: &str) -> Option<Line> {
     })
 }
 
-/// Fewest copies of a service that were there at any time after all three had begun, counted by index; and most copies
-/// of one index at a time. What happened within one tick of the clock is taken in the order that is no fault.
+/// Returns the minimum number of replicas of a service that ran after all three had started, and the maximum
+/// number of simultaneous copies of one replica. Events within one clock tick are ordered so that they cause
+/// no violation.
 #[must_use]
 pub fn extremes(lines: &[Line], service: &str) -> (usize, i32) {
     let mut lines: Vec<&Line> = lines.iter().filter(|line| line.service == service).collect();

@@ -1,4 +1,4 @@
-//! A Kepler that is only played: it answers as the real one does, with the counts it is given.
+//! A fake Kepler exporter, which serves the given counters in the real one's format.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use crate::Trouble;
 
-/// See the module. It ends with this.
+/// A fake Kepler server; stops on drop.
 #[derive(Debug)]
 pub struct PlayedKepler {
     address: SocketAddr,
@@ -18,7 +18,7 @@ pub struct PlayedKepler {
 }
 
 impl PlayedKepler {
-    /// Answers every request for its metrics with what `say` says then.
+    /// Starts a server that answers each request with the text that the closure returns at that time.
     ///
     /// # Errors
     /// [`Trouble::File`]: no port is free.
@@ -34,15 +34,16 @@ impl PlayedKepler {
                 if until.load(Ordering::Relaxed) {
                     return;
                 }
-                // Whoever asked may be gone.
+                // The client may have disconnected.
                 let _ = answer(&stream, &say());
             }
         });
         Ok(Self { address, ended, server: Some(server) })
     }
 
-    /// One whose node draws so many watts at full load, a quarter of that when idle, all of it in the package of its processor.
-    /// The load is this machine's, as agents see it: power that had nothing to do with load would say that work costs nothing.
+    /// Starts a server for a node that draws `watts` at full load and a quarter of that when idle, all in the
+    /// CPU package. The power follows this machine's load as agents see it; constant power would imply that
+    /// work costs nothing.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -56,19 +57,19 @@ impl PlayedKepler {
         })
     }
 
-    /// Where its metrics are.
+    /// URL of the metrics endpoint.
     #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}/metrics", self.address)
     }
 }
 
-/// Seconds that each processor was busy since boot, in the mean: from `/proc/stat`, see proc(5).
+/// Mean busy seconds per CPU since boot, from `/proc/stat`; see proc(5).
 fn busy_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let processors = stat.lines().filter(|line| line.starts_with("cpu")).skip(1).map(|_| 1.0).sum::<f64>();
     let fields = stat.split_whitespace().skip(1).take(8).enumerate();
-    // All but idle and iowait, which may go back.
+    // Skip idle and iowait, which may decrease.
     let busy =
         fields.filter(|(at, _)| ![3, 4].contains(at)).filter_map(|(_, count)| count.parse::<f64>().ok());
     let jiffies_per_second = 100.0;
@@ -88,7 +89,7 @@ fn answer(mut stream: &TcpStream, text: &str) -> std::io::Result<()> {
 impl Drop for PlayedKepler {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
-        // Wakes it; if that fails it has ended.
+        // Connect to wake the server thread; a failure means that it has already exited.
         let _ = TcpStream::connect(self.address);
         if let Some(server) = self.server.take() {
             let _ = server.join();

@@ -1,23 +1,23 @@
-//! Real API servers for a test.
+//! Starts real Kubernetes API servers for tests.
 
 use codeco_console::kubernetes::{Cluster, Tools};
 use tempfile::TempDir;
 
 use crate::fleet::folder;
 
-/// The programs of Kubernetes, for a story that [needs](crate::KUBERNETES) them.
+/// Returns the Kubernetes binaries, for a story that [needs](crate::KUBERNETES) them.
 ///
 /// # Panics
-/// Where they cannot be built.
+/// If they cannot be built.
 #[must_use]
 pub fn kubernetes() -> Tools {
     Tools::ready(&mut |what| eprintln!("{what}")).expect("Kubernetes' programs")
 }
 
-/// A cluster that knows applications.
+/// Starts a cluster with the application CRD installed.
 ///
 /// # Panics
-/// Where it does not start.
+/// If the cluster does not start.
 #[must_use]
 pub fn cluster() -> (TempDir, Cluster) {
     let folder = folder("codeco-kubernetes-").expect("a folder");

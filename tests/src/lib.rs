@@ -1,8 +1,8 @@
 //! End-to-end tests of CODECO: real processes on real QUIC.
 //!
-//! [`Fleet`] runs a hub and agents on loopback and speaks to them as people do, through the `codeco` command. What
-//! became of the work is judged from outside: [`accounts`] compares what the members have written down with the
-//! machine's process table, and [`Watch`] looks all the time whether something runs twice.
+//! [`Fleet`] runs a hub and agents on loopback and drives them through the `codeco` command, as a user would.
+//! Results are checked from outside: [`accounts`] compares the members' journals with the machine's process
+//! table, and [`Watch`] continuously checks that no replica runs twice.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod accounts;

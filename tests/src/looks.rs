@@ -1,4 +1,4 @@
-//! Waiting for what no event tells.
+//! Polling for conditions that have no event to wait on.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use crate::Trouble;
 use crate::story::check;
 
-/// Longest wait for anything on a busy machine. Nothing is judged by it: it only ends a story that would hang.
+/// Timeout of every wait, sized for a busy machine. It is not an assertion on timing; it only ends a story
+/// that would hang.
 pub const PATIENCE: Duration = Duration::from_secs(180);
-/// Bounds of the pause after a look, which is twice as long as the look took: one that starts kubectl would otherwise take
-/// the processor from the fleet that it waits for.
+/// Bounds of the pause after a poll. The pause is twice as long as the poll took; otherwise a poll that
+/// starts kubectl would take the CPU from the fleet.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -19,7 +20,7 @@ thread_local! {
     static SAID: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Has panics inside of looks kept for the end instead of printed.
+/// Installs a panic hook that saves panics inside a poll for the timeout message, instead of printing them.
 pub(crate) fn keep_panics_of_looks() {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -31,14 +32,14 @@ pub(crate) fn keep_panics_of_looks() {
     }));
 }
 
-/// Looks until `look` finds something. A look that fails, also by a panic, is a look to be taken again; what must never be
-/// is for [`never`](crate::never), which ends the story at the next look at the latest.
+/// Polls until the closure returns `Ok`. An error or a panic only causes a retry. Use [`never`](crate::never)
+/// for safety invariants; a violation ends the story at the next poll at the latest.
 ///
 /// # Errors
-/// [`Trouble::InVain`] with what was seen last.
+/// [`Trouble::InVain`] with the last error.
 ///
 /// # Panics
-/// If a promise is broken.
+/// If a safety invariant is violated.
 pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> Result<T, Trouble> {
     let began = Instant::now();
     loop {

@@ -1,9 +1,10 @@
-//! An application for tests.
+//! The standard application manifest of the tests.
 
-/// Service whose replicas must never run twice. The other one is autonomous.
+/// Name of the service whose replicas must never run twice. The other service is autonomous.
 pub const FENCED: &str = "single";
 
-/// A manifest: `fenced` replicas that need a lease, `free` ones that do not. Each runs until it is asked to stop.
+/// A manifest with `fenced` replicas that need a lease and `free` replicas that do not. Each runs until it is
+/// asked to stop.
 #[must_use]
 pub fn app(name: &str, fenced: u32, free: u32) -> String {
     let service = |service: &str| {

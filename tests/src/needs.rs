@@ -1,4 +1,4 @@
-//! Things that a machine must have for some stories, beside Rust.
+//! Prerequisites that some stories need on the machine, besides Rust.
 
 use std::process::{Command, Stdio};
 
@@ -11,20 +11,20 @@ use crate::story::Need;
 /// Network namespaces with packet filters, queues and TUN devices.
 pub static NETWORKS: Need = Need::of(missing);
 
-/// The same, and a wall clock for a single process.
+/// Network namespaces, and libfaketime to give a process its own wall clock.
 pub static FAKETIME: Need = Need::of(|| {
     let lacks = || faketime().is_none().then(|| "libfaketime: apt-get install libfaketime".to_owned());
     missing().or_else(lacks)
 });
 
-/// Kubernetes' own programs.
+/// The Kubernetes binaries.
 pub static KUBERNETES: Need = Need { missing: Tools::missing, prepare: build };
 
-/// The same, and containers.
+/// The Kubernetes binaries and a container runtime.
 pub static CONTAINERS: Need =
     Need { missing: || Tools::missing().or_else(missing_for_containers), prepare: build };
 
-/// Prometheus and its tool.
+/// Prometheus and promtool.
 pub static PROMETHEUS: Need = Need::of(|| {
     let is_there = |program| {
         let mut asked = Command::new(program);
@@ -35,7 +35,7 @@ pub static PROMETHEUS: Need = Need::of(|| {
     (!there).then(|| "prometheus and promtool: apt-get install prometheus".to_owned())
 });
 
-/// Builds Kubernetes' programs, unless they are there.
+/// Builds the Kubernetes binaries, unless they exist.
 fn build() -> Result<(), String> {
     Tools::ready(&mut |what| println!("{what}")).map(drop).map_err(|e| e.to_string())
 }

@@ -1,23 +1,23 @@
-//! Times that follow the machine: one that is busy, or runs programs that were not optimised, gets more of it.
+//! Scales lease lengths with the machine's speed, so that busy machines and debug builds get more time.
 
 use std::time::Duration;
 
-/// Time that a hub takes to get ready where nothing else runs, even if it was not optimised.
+/// Startup time of a hub on an idle machine, even in a debug build.
 const REFERENCE: Duration = Duration::from_millis(300);
-/// Slowest pace: beyond it a story is late rather than its leases longer.
+/// Maximum scale factor; leases get no longer on an even slower machine.
 const SLOWEST: f64 = 6.0;
 
-/// Length of the leases of nodes.
+/// Length of node leases in a story.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lease {
-    /// Nobody is to be missed who is just slow.
+    /// Long enough that a slow node is not declared lost.
     Steady,
-    /// Leases are to end in the course of the story.
+    /// Short enough to expire during the story.
     Ends,
 }
 
 impl Lease {
-    /// Its length where a hub has taken so long to get ready.
+    /// Returns the lease length on a machine where a hub took `hub_ready` to start.
     #[must_use]
     pub fn at_pace(self, hub_ready: Duration) -> Duration {
         let pace = (hub_ready.as_secs_f64() / REFERENCE.as_secs_f64()).clamp(1.0, SLOWEST);

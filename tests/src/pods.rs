@@ -1,5 +1,5 @@
-//! What an API server has written down about pods, read as an account: who made, bound and deleted which, and whether a node
-//! was ever promised more than it has.
+//! Reads pod events from an API server's audit log: which client created, bound or deleted each pod, and
+//! whether a node was ever overcommitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,10 +11,10 @@ use serde_json::Value;
 
 use crate::Trouble;
 
-/// Programs that are not ours, as they name themselves.
+/// User agents of programs other than CODECO.
 const OTHERS: [&str; 4] = ["kubectl", "kube-controller-manager", "kube-scheduler", "kwok"];
 
-/// An answered request, as far as it matters here.
+/// The relevant fields of an audit log entry.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Line {
@@ -50,32 +50,32 @@ struct Status {
     code: u16,
 }
 
-/// Something that has happened to a pod.
+/// An event in the life of a pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PodEvent {
-    /// An agent has made it, on a node.
+    /// An agent created the pod on a node.
     Made {
         /// The node.
         node: String,
-        /// Processor that it asks for.
+        /// The pod's CPU request.
         cpu: MilliCpu,
     },
-    /// kube-scheduler has bound somebody else's to a node.
+    /// kube-scheduler bound a foreign pod to a node.
     Bound {
         /// The node.
         node: String,
     },
-    /// An agent has asked for its end.
+    /// An agent requested the pod's deletion.
     Ended,
-    /// It is gone, or nothing of it runs any more.
+    /// The pod is gone, or none of its containers runs any more.
     Gone,
 }
 
-/// Each in the order in which they were answered: microseconds of the day's clock, namespace and name of the pod, event.
+/// Pod events in response order: microseconds since the epoch, `NAMESPACE/NAME` of the pod, and the event.
 #[derive(Debug, Default)]
 pub struct PodLog(pub Vec<(u64, String, PodEvent)>);
 
-/// Microseconds since the epoch; the log writes UTC with six digits.
+/// Parses an audit log timestamp (UTC, six fractional digits) into microseconds since the epoch.
 fn micros(text: &str) -> Option<u64> {
     let (day, time) = text.trim_end_matches('Z').split_once('T')?;
     let mut date = day.split('-').map(|part| part.parse::<u64>().ok());
@@ -91,7 +91,7 @@ fn micros(text: &str) -> Option<u64> {
 }
 
 impl PodLog {
-    /// Reads the log of an API server. Lines that are being written are left out.
+    /// Reads the audit log of an API server, skipping a line that is still being written.
     ///
     /// # Errors
     /// [`Trouble::File`].
@@ -111,18 +111,18 @@ impl PodLog {
         Ok(Self(all))
     }
 
-    /// Pods whose end agents have asked for since `from`.
+    /// Pods whose deletion agents have requested, starting at event index `from`.
     #[must_use]
     pub fn ended_since(&self, from: usize) -> BTreeSet<String> {
         let since = self.0.iter().skip(from);
         since.filter(|(.., event)| *event == PodEvent::Ended).map(|(_, pod, _)| pod.clone()).collect()
     }
 
-    /// Every pod of ours for which there was no room when it was made: on its node there were `cpu`, others had taken theirs,
-    /// `foreign` each, at least `lag` microseconds before, and no more was free.
+    /// Finds our pods that did not fit on their node when they were created. Each node has `cpu`. Each
+    /// foreign pod takes `foreign`, and counts once it has been bound for `lag` microseconds.
     #[must_use]
     pub fn overdrawn(&self, cpu: MilliCpu, foreign: MilliCpu, lag: u64) -> Vec<String> {
-        // Who has it, what it takes, and for others since when.
+        // By pod: its node, its CPU request and, for a foreign pod, the time of binding.
         let mut there: BTreeMap<&str, (&str, MilliCpu, Option<u64>)> = BTreeMap::new();
         let mut found = Vec::new();
         for (at, pod, event) in &self.0 {

@@ -1,53 +1,54 @@
-//! What the process table says.
+//! Finds the processes of a fleet in `/proc`.
 
 use std::fs;
 use std::path::Path;
 
-/// A process of a workload, as its environment tells.
+/// A workload process, identified by its environment variables.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WorkloadProcess {
-    /// Mark of the guard that started it.
+    /// Id of the guard that started it.
     pub guard: String,
     /// `APP-UID/SERVICE-INDEX`.
     pub replica: String,
     /// Fencing token.
     pub token: String,
-    /// Process group: that of the container's first process.
+    /// Process group, led by the container's first process.
     pub group: u32,
     /// Process id.
     pub pid: u32,
-    /// When it was started, in ticks since boot: tells it from a later process with the same id.
+    /// Start time in ticks since boot; distinguishes it from a later process with the same id.
     pub started: u64,
 }
 
-/// Every workload process on this machine whose guard's mark is `ours`. A look is not atomic: what it finds was
-/// there at some moment of it, not all at the same one.
+/// Lists the workload processes whose guard id satisfies `ours`. The scan is not atomic: each process existed
+/// at some moment of it, but not necessarily all at once.
 pub fn workloads(ours: impl Fn(&str) -> bool) -> Vec<WorkloadProcess> {
     Looks::default().workloads(ours)
 }
 
-/// Looks that follow each other closely. The kernel reads an environment slowly, so known processes are seldom read again.
+/// Scans the process table repeatedly. Reading a process's environment is slow, so known processes are seldom
+/// read again.
 #[derive(Debug, Default)]
 pub(crate) struct Looks {
     number: u32,
-    /// Processes of the last look, by rising id.
+    /// Processes of the last scan, sorted by id.
     known: Vec<Known>,
 }
 
 #[derive(Debug)]
 struct Known {
     pid: u32,
-    /// Number of the look that found it.
+    /// Number of the scan that found it.
     since: u32,
     workload: Option<WorkloadProcess>,
 }
 
-/// A new process is read at each of so many looks, because it has its environment only when it executes its program; later at
-/// one of so many.
+/// A new process is read in each of its first this many scans, because it gets its environment only at
+/// `exec`. Later it is read once in this many scans.
 const EARLY: u32 = 16;
 
 impl Looks {
-    /// The same as [`workloads`], but a process that has ended may be listed until its parent has waited for it.
+    /// Like [`workloads`], but an exited process may be listed until its parent reaps it.
     pub(crate) fn workloads(&mut self, ours: impl Fn(&str) -> bool) -> Vec<WorkloadProcess> {
         self.number += 1;
         let mut found = Vec::new();
@@ -69,20 +70,20 @@ impl Looks {
     }
 }
 
-/// Whether this very process still runs.
+/// Returns `true` if this same process still runs.
 #[must_use]
 pub fn is_alive(process: &WorkloadProcess) -> bool {
     read(process.pid).is_some_and(|now| now == *process)
 }
 
-/// Whether it has been stopped (SIGSTOP), and so executes nothing until it is continued.
+/// Returns `true` if the process is stopped (SIGSTOP), and so executes nothing until continued.
 #[must_use]
 pub fn is_stopped(process: &WorkloadProcess) -> bool {
     let stat = fs::read_to_string(format!("/proc/{}/stat", process.pid)).unwrap_or_default();
     stat.rsplit_once(')').is_some_and(|(_, fields)| fields.trim_start().starts_with('T'))
 }
 
-/// Processes with `text` in their command line: hub, agents and guards of a fleet carry its folder there.
+/// Processes with `text` in their command line. A fleet's hub, agents and guards have its folder there.
 #[must_use]
 pub fn mentioning(text: &str) -> Vec<(u32, String)> {
     let command = |pid: u32| {
@@ -94,7 +95,7 @@ pub fn mentioning(text: &str) -> Vec<(u32, String)> {
     pids().filter(|pid| *pid != own).filter_map(command).collect()
 }
 
-/// Processes that a process has started, and not those that they have started.
+/// The direct children of a process.
 pub fn children(parent: u32) -> impl Iterator<Item = u32> {
     let parent_of = |pid: u32| {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -109,10 +110,10 @@ fn pids() -> impl Iterator<Item = u32> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-/// `None` for processes of others, and for dead ones that nobody has waited for yet.
+/// Reads a workload process. Returns `None` for other processes and for zombies.
 fn read(pid: u32) -> Option<WorkloadProcess> {
     let environ = fs::read(format!("/proc/{pid}/environ")).ok()?;
-    // Text is searched by optimised code of the standard library; a loop over bytes here is not optimised.
+    // Search as text: the standard library is optimised even in a debug build, but a byte loop here is not.
     let environ = String::from_utf8_lossy(&environ);
     let value = |name: &str| {
         environ.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('=')).map(str::to_owned)

@@ -1,5 +1,5 @@
-//! A node of Kubernetes as it is in the field: containerd and runc of the distribution, and Kubernetes' own kubelet, as
-//! processes of this machine. Its pods use the host's network, so it needs no plugins.
+//! A real Kubernetes node: the distribution's containerd and runc, and a real kubelet, as processes on this
+//! machine. Its pods use the host network, so it needs no CNI plugins.
 
 use std::fs;
 use std::io;
@@ -12,13 +12,13 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Trouble, until};
 
-/// The one image there is: a shell and `sleep`. No registry is asked.
+/// The only available image: a shell and `sleep`. No registry is contacted.
 pub const IMAGE: &str = "codeco.test/box:1";
-/// What must be installed, and the package that has it.
+/// Required programs and their packages.
 const PROGRAMS: [(&str, &str); 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("ctr", "containerd"), ("busybox", "busybox-static")];
 
-/// Makes an archive of [`IMAGE`] in the folder that is its first argument.
+/// Shell script that builds an archive of [`IMAGE`] in the folder given as its first argument.
 const PACK: &str = r#"set -e
 cd "$1"
 mkdir -p root/bin
@@ -35,22 +35,22 @@ echo "[{\"Config\":\"config.json\",\"RepoTags\":[\"$2\"],\"Layers\":[\"layer.tar
 tar -cf image.tar manifest.json config.json layer.tar
 "#;
 
-/// containerd with [`IMAGE`], and runc. All containers end with it.
+/// containerd and runc, with [`IMAGE`] imported. All containers end on drop.
 #[derive(Debug)]
 pub struct Containers {
     folder: PathBuf,
     process: Child,
 }
 
-/// See the module. Everything of it ends with it.
+/// A kubelet and its container runtime. Both end on drop.
 #[derive(Debug)]
 pub struct RealNode {
-    /// The kubelet, which ends first.
+    /// Declared first, so that the kubelet ends before the runtime.
     _kubelet: Killed,
     containers: Containers,
 }
 
-/// A process that is killed with this.
+/// A process that is killed on drop.
 #[derive(Debug)]
 struct Killed(Child);
 
@@ -61,7 +61,7 @@ impl Drop for Killed {
     }
 }
 
-/// What is missing on this machine, for people.
+/// Describes a missing prerequisite of containers, if any.
 #[must_use]
 pub(crate) fn missing_for_containers() -> Option<String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -75,19 +75,19 @@ pub(crate) fn missing_for_containers() -> Option<String> {
 }
 
 impl Containers {
-    /// Starts containerd, everything of which is in `folder`.
+    /// Starts containerd with all its files in `folder`.
     ///
     /// # Errors
     /// [`Trouble`].
     pub fn start(folder: &Path) -> Result<Self, Trouble> {
         fs::create_dir_all(folder).map_err(Trouble::file(folder))?;
         let at = folder.display();
-        // A node without any is not ready. Its plugin is never called.
+        // A node without a network configuration never becomes ready. The plugin is never called.
         let network = r#"{"cniVersion": "0.4.0", "name": "none", "plugins": [{"type": "loopback"}]}"#;
         let networks = folder.join("net");
         fs::create_dir_all(&networks).map_err(Trouble::file(&networks))?;
         write(&networks, "none.conflist", network)?;
-        // Some machines let nobody protect a process from running out of memory, not even root.
+        // On some machines even root cannot lower a process's OOM score.
         let config = write(
             folder,
             "containerd.toml",
@@ -109,13 +109,13 @@ impl Containers {
         Ok(this)
     }
 
-    /// Where it is spoken to.
+    /// Path of containerd's socket.
     #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.folder.join("cri.sock")
     }
 
-    /// Stops containerd where it is, or lets it go on. Containers run on.
+    /// Pauses or resumes containerd with SIGSTOP and SIGCONT. Containers keep running.
     pub fn freeze(&self, frozen: bool) {
         signal(&self.process, if frozen { Signal::STOP } else { Signal::CONT });
     }
@@ -129,7 +129,7 @@ impl Drop for Containers {
     fn drop(&mut self) {
         self.freeze(false);
         for task in self.ctr(&["tasks", "ls", "-q"]).unwrap_or_default().split_whitespace() {
-            // It may end by itself just now.
+            // The task may be exiting by itself.
             let _ = self.ctr(&["tasks", "delete", "--force", task]);
         }
         signal(&self.process, Signal::TERM);
@@ -143,7 +143,7 @@ impl Drop for Containers {
 }
 
 impl RealNode {
-    /// Adds a node to a cluster, and waits until its kubelet has told the API server of it.
+    /// Adds a node to a cluster, and waits until its kubelet has reported it ready to the API server.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -194,7 +194,7 @@ impl RealNode {
         Ok(Self { _kubelet: kubelet, containers })
     }
 
-    /// Its container runtime.
+    /// The node's container runtime.
     #[must_use]
     pub fn containers(&self) -> &Containers {
         &self.containers
@@ -206,7 +206,7 @@ fn write(folder: &Path, name: &str, text: &str) -> Result<PathBuf, Trouble> {
     fs::write(&path, text).map_err(Trouble::file(&path)).map(|()| path)
 }
 
-/// Starts a program whose log is in the folder, and that the kernel kills with this process.
+/// Starts a program that logs into `folder`. The kernel kills it when this process dies.
 fn spawn(program: &Path, arguments: &[String], folder: &Path) -> Result<Child, Trouble> {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     let path = folder.join(format!("{name}.log"));

@@ -1,4 +1,5 @@
-//! Journals of released versions stay readable. `tests/released/COMMIT` has those of a fleet of `codeco dev`.
+//! Checks that journals of released versions stay readable. `tests/released/COMMIT` holds the journals of a
+//! `codeco dev` fleet.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What can go wrong around a fleet under test.
+//! The error type of the test helpers.
 
 use std::fmt;
 use std::io;
@@ -9,70 +9,71 @@ use codeco_protocol::journal::JournalError;
 
 use crate::story::note;
 
-/// Why a test cannot go on.
+/// An error that stops a test.
 #[derive(thiserror::Error)]
 pub enum Trouble {
-    /// The fleet does not run.
+    /// The fleet failed to start or run.
     #[error(transparent)]
     Fleet(#[from] LocalError),
-    /// A file or folder.
+    /// A file operation failed.
     #[error("{path}: {source}")]
     File {
-        /// Which.
+        /// The file or folder.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// A journal cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// A command said no.
+    /// A `codeco` command failed.
     #[error("codeco {command} failed: {said}")]
     Command {
-        /// Its arguments.
+        /// The command's arguments.
         command: String,
-        /// What it wrote.
+        /// The command's error output.
         said: String,
     },
-    /// A tool of the system, such as `ip`, said no.
+    /// A system tool, such as `ip`, failed.
     #[error("{command} failed: {said}")]
     Tool {
-        /// What was run.
+        /// The command line.
         command: String,
-        /// What it wrote.
+        /// The tool's error output.
         said: String,
     },
-    /// Something did not come about.
+    /// A wait timed out.
     #[error("waited {seconds} s in vain until {what}; at last: {last}\n{logs}")]
     InVain {
-        /// What was waited for.
+        /// The awaited condition.
         what: String,
-        /// How long.
+        /// The timeout.
         seconds: u64,
-        /// What was there instead.
+        /// The last observed state.
         last: String,
-        /// What the members wrote.
+        /// The tail of the members' logs.
         logs: String,
     },
-    /// The accounts do not balance.
+    /// The journals and processes violate an invariant.
     #[error("the accounts do not balance:\n  {}", .0.join("\n  "))]
     Accounts(Vec<String>),
 }
 
 impl fmt::Debug for Trouble {
-    /// As people read it: a failed test shows this.
+    /// Uses the `Display` text, because a failed test prints this.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
 impl Trouble {
-    /// For `map_err`.
+    /// Returns a closure for `map_err` that attaches the path.
     pub(crate) fn file(path: &std::path::Path) -> impl FnOnce(io::Error) -> Self + '_ {
         move |source| Self::File { path: path.to_owned(), source }
     }
 
-    /// `Ok` if nothing was found of what must never be: else the story fails for good.
+    /// Returns `Ok` if `found` lists no violations. Otherwise records them, which fails the story without a
+    /// rerun.
     ///
     /// # Errors
     /// [`Trouble::Accounts`] otherwise.

@@ -1,4 +1,4 @@
-//! A thread that looks at the process table all the time, and tells when something runs twice that must not.
+//! A thread that continuously scans the process table and detects fenced replicas that run twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,23 +12,23 @@ use crate::manifest::FENCED;
 use crate::process_table::{Looks, WorkloadProcess, is_alive, is_stopped};
 use crate::story::note;
 
-/// Pause between two looks.
+/// Pause between two scans.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Looks between two checks whether a new guard has appeared.
+/// Scans between two checks for new guards.
 const LOOKS_PER_LISTING: u64 = 16;
 
-/// What was seen.
+/// The findings of a watch.
 #[derive(Debug, Clone, Default)]
 pub struct Watched {
-    /// How many looks were taken.
+    /// Number of scans.
     pub looks: u64,
-    /// Processes of replicas that must not run twice, found in all looks together.
+    /// Processes of fenced replicas found, summed over all scans.
     pub seen: u64,
-    /// What ran twice at the same moment.
+    /// Descriptions of the replicas that ran twice at the same moment.
     pub doubles: BTreeSet<String>,
 }
 
-/// The thread; it ends with this.
+/// Handle of the watching thread, which stops on drop.
 #[derive(Debug)]
 pub struct Watch {
     stop: Arc<AtomicBool>,
@@ -46,7 +46,7 @@ impl Watch {
         Self { stop, watched, thread: Some(thread) }
     }
 
-    /// What was seen up to now.
+    /// Returns the findings so far.
     #[must_use]
     pub fn so_far(&self) -> Watched {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -57,7 +57,7 @@ impl Watch {
     pub fn end(mut self) -> Watched {
         self.stop.store(true, Ordering::Release);
         if let Some(thread) = self.thread.take() {
-            // What it saw before it failed is still told.
+            // If the thread panicked, its earlier findings are still returned.
             let _ = thread.join();
         }
         self.so_far()
@@ -65,7 +65,8 @@ impl Watch {
 }
 
 impl Drop for Watch {
-    /// A story that fails for another reason never asks its watch, and could be excused although something ran twice.
+    /// Records any double run as a violation. Otherwise a story that fails for another reason, before
+    /// checking its watch, could be excused.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
         let doubles = self.so_far().doubles;
@@ -102,10 +103,10 @@ fn watch(state: &Path, stop: &AtomicBool, watched: &Mutex<Watched>) {
     }
 }
 
-/// Two processes under different tokens or guards that are both still there after both have been found: then there
-/// was a moment at which both ran.
+/// Finds two processes with different tokens or guards that are both still alive after both were found. That
+/// proves that they ran at the same moment.
 fn double(processes: &[WorkloadProcess]) -> Option<String> {
-    // A stopped process does nothing: on a paused machine nothing else is to be had.
+    // A stopped process does not count: it executes nothing, and a paused machine cannot end it.
     let runs = |process| !is_stopped(process) && is_alive(process);
     let (one, other) = processes
         .iter()
@@ -115,7 +116,7 @@ fn double(processes: &[WorkloadProcess]) -> Option<String> {
     Some(format!("{} ran under {} and under {} at the same time", one.replica, one.token, other.token))
 }
 
-/// Whether a replica, `APP-UID/SERVICE-INDEX`, must not run twice.
+/// Returns `true` if a replica, given as `APP-UID/SERVICE-INDEX`, must not run twice.
 fn is_fenced(replica: &str) -> bool {
     let service = replica.rsplit_once('/').and_then(|(_, name)| name.rsplit_once('-'));
     service.is_some_and(|(service, _)| service == FENCED)
@@ -135,7 +136,8 @@ mod tests {
     use super::*;
     use crate::story::check;
 
-    /// Set in the test's own process: a broken promise would end the looks of all other tests.
+    /// Set when the test runs in its own process, which it needs because a recorded violation would end the
+    /// polls of all other tests.
     const APART: &str = "TEST_APART";
 
     #[test]

@@ -1,5 +1,5 @@
-//! The hub, which is the home of an application, is killed: a member that keeps a copy becomes its home, and changes it.
-//! The hub comes back with its disk: nothing is touched, and there is one home.
+//! Adoption: the hub, home of an application, is killed. A keeper adopts the application and then changes it.
+//! The hub returns with its disk; no workload is disturbed, and there is only one home.
 use std::collections::BTreeMap;
 
 use codeco_protocol::api::{AppView, EventView};
@@ -11,7 +11,7 @@ pub(crate) const STORIES: &[Story] = &[story!(
     5
 )];
 
-/// Without fenced service, and to be adopted.
+/// A manifest that allows adoption and has no fenced service.
 fn adoptable(name: &str, one: u32, other: u32) -> String {
     with_adoption(&app(name, one, other)).replace("partitionPolicy: fence", "partitionPolicy: autonomous")
 }
@@ -20,7 +20,8 @@ fn with_adoption(manifest: &str) -> String {
     manifest.replace("  placement:\n", "  placement:\n    adoptAfter: 10s\n")
 }
 
-/// Cluster and token of each replica of the application that is ready. An agent knows them all only where it is the home.
+/// Cluster and token of each ready replica of the application. An agent knows all of them only if it is the
+/// home.
 fn running(fleet: &Fleet) -> Result<BTreeMap<String, (String, String)>, String> {
     let replicas = fleet.replicas().map_err(|e| e.to_string())?.into_iter();
     let replicas = replicas.filter(|row| row.ready && row.app.as_str() == "alpha");
@@ -31,7 +32,7 @@ fn running(fleet: &Fleet) -> Result<BTreeMap<String, (String, String)>, String> 
     Ok(found.collect())
 }
 
-/// Process of each replica; a hub knows them all.
+/// Process id of each replica; a hub knows all of them.
 fn pids(fleet: &Fleet) -> BTreeMap<String, u32> {
     let look = |fleet: &Fleet| {
         let replicas = fleet.replicas().map_err(|e| e.to_string())?;
@@ -80,7 +81,7 @@ fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_ho
     }
     let before = until_running(&fleet, 4);
     let processes = pids(&fleet);
-    // What nobody but the hub knows goes with it: those who keep copies are to know where each replica is.
+    // State that only the hub has is lost with it, so wait until the keepers' backups have every mandate.
     fleet
         .until("two members keep copies with all mandates", |fleet| {
             let home = Books::read(fleet.state()).map_err(|e| e.to_string())?.home;
@@ -135,7 +136,7 @@ fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_ho
     for (replica, found) in &before {
         assert_eq!(after.get(replica), Some(found), "{replica} was touched");
     }
-    // What nobody has adopted is still the hub's.
+    // The application that was not adopted still belongs to the hub.
     let beta = fleet.write_manifest("beta", &with_adoption(&app("beta", 1, 2))).unwrap();
     fleet.codeco(&["apply", "-f", &beta]).unwrap();
     fleet

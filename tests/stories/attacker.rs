@@ -1,4 +1,4 @@
-//! Somebody on the network who means no good, with whatever certificate a test gives them.
+//! A hostile network peer for stories, using any certificate that the test gives it.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -21,7 +21,7 @@ use codeco_transport::{PeerConnection, StreamKind, Transport, TransportConfig};
 use quinn::crypto::rustls::QuicClientConfig;
 use tokio::time::timeout;
 
-/// Somewhere on loopback.
+/// A loopback address with any free port.
 pub(crate) fn loopback() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
@@ -30,12 +30,12 @@ pub(crate) fn node_of(cluster: &str) -> Role {
     Role::Node(ClusterName::new(cluster).unwrap())
 }
 
-/// The authority of the fleet whose hub keeps its state here.
+/// Loads the CA of the fleet from its hub's state folder.
 pub(crate) fn authority(hub_state: &Path) -> Ca {
     Ca::load(&hub_state.join("ca").join("ca.pem")).unwrap()
 }
 
-/// Another authority that calls itself like `ca`.
+/// Creates another CA with the same trust domain as `ca`.
 pub(crate) fn foreign(ca: &Ca) -> Ca {
     let domain = TrustDomain::new(ca.trust_domain().as_str()).unwrap();
     Ca::create(&domain, TrustClock::system().now()).unwrap()
@@ -49,12 +49,12 @@ pub(crate) fn credentials(ca: &Ca, role: Role) -> Credentials {
     Credentials::new(&key, &issued.der, ca.certificate()).unwrap()
 }
 
-/// Listens at `address` as whoever `credentials` say, until dropped.
+/// Listens at `address` with the given credentials, until dropped.
 pub(crate) async fn listen(address: SocketAddr, credentials: &Credentials) -> Transport {
     Transport::bind(TransportConfig::new(address), credentials).unwrap()
 }
 
-/// A client that believes the fleet of `ca`, whatever role answers, and shows `shown`.
+/// A client that trusts any member of the fleet of `ca`, and presents `shown` as its certificate.
 fn client(ca: &Ca, alpn: &[u8], shown: Option<&Credentials>) -> (quinn::Endpoint, quinn::ClientConfig) {
     let mut tls = join_client_config(ca.key_hash(), TrustClock::system(), Expected::Any).unwrap();
     tls.alpn_protocols = vec![alpn.to_vec()];
@@ -65,7 +65,7 @@ fn client(ca: &Ca, alpn: &[u8], shown: Option<&Credentials>) -> (quinn::Endpoint
     (quinn::Endpoint::client(loopback()).unwrap(), config)
 }
 
-/// Dials as a member and waits for the end, which must come.
+/// Dials as a member and returns the reason why the peer closed the connection, which it must do.
 pub(crate) async fn knock(ca: &Ca, to: SocketAddr, alpn: &[u8], shown: Option<&Credentials>) -> String {
     let (endpoint, config) = client(ca, alpn, shown);
     let end = async {
@@ -77,43 +77,45 @@ pub(crate) async fn knock(ca: &Ca, to: SocketAddr, alpn: &[u8], shown: Option<&C
     timeout(PATIENCE, end).await.expect("the stranger is shown the door").to_string()
 }
 
-/// An accepted connection of a real member.
+/// Opens a connection with valid member credentials.
 pub(crate) async fn connected(as_whom: &Credentials, to: SocketAddr) -> (Transport, PeerConnection) {
     let transport = Transport::bind(TransportConfig::new(loopback()), as_whom).unwrap();
     let connection = transport.connect(to, Expected::Any).await.unwrap();
     (transport, connection)
 }
 
-/// Announces a message of 4 GiB on a stream of this kind, and waits until the peer ends connection or stream.
+/// Announces a 4 GiB message on a stream of this kind, and waits until the peer closes the connection or the
+/// stream.
 pub(crate) async fn oversized(as_whom: &Credentials, to: SocketAddr, kind: StreamKind, message_kind: u16) {
     let (_transport, connection) = connected(as_whom, to).await;
     let (mut send, mut receive) = connection.open_bi(kind).await.unwrap();
     let kind = message_kind.to_le_bytes();
     let header = [kind[0], kind[1], 0, 0, 0xff, 0xff, 0xff, 0xff];
-    // It may be refused before all of it is sent.
+    // The peer may refuse before the whole header is sent.
     let _ = send.write_all(&header).await;
     let mut buffer = [0; 16];
     let answer = timeout(PATIENCE, receive.read(&mut buffer)).await.expect("the peer ends the stream");
     assert!(!matches!(answer, Ok(Some(_))), "an answer to an oversized message");
 }
 
-/// Tells `to` this over a gossip stream of its own, waits until it has been read, and leaves.
+/// Sends the messages to `to` on a new gossip stream, waits until they are read, and disconnects.
 pub(crate) async fn gossip(as_whom: &Credentials, to: SocketAddr, messages: &[GossipMessage]) {
     let (_transport, connection) = connected(as_whom, to).await;
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
     for message in messages {
-        // The peer may have had enough.
+        // The peer may have closed the stream.
         if codeco_transport::write_frame(&mut send, message, PATIENCE).await.is_err() {
             return;
         }
     }
     let _ = send.finish();
-    // Acknowledged, or refused with the connection.
+    // Wait until the data is acknowledged or the connection is refused.
     let _ = timeout(PATIENCE, send.stopped()).await.expect("the peer reads what it is told");
     connection.close(codeco_transport::CloseReason::Unneeded);
 }
 
-/// What `to` passes on of another member of its cluster, from the beginning, with that one's signatures.
+/// Obtains from `to` the relayed facts of another member of its cluster, from version zero and with the
+/// owner's signatures.
 pub(crate) async fn overhear(as_whom: &Credentials, to: SocketAddr) -> SealedDelta {
     let (_transport, connection) = connected(as_whom, to).await;
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
@@ -142,7 +144,7 @@ pub(crate) async fn overhear(as_whom: &Credentials, to: SocketAddr) -> SealedDel
     sealed
 }
 
-/// Sends this many probes as fast as it can.
+/// Sends `count` probes as fast as possible.
 pub(crate) async fn flood_of_probes(as_whom: &Credentials, to: SocketAddr, count: u32) {
     let (_transport, connection) = connected(as_whom, to).await;
     for sequence in 0..count {
@@ -151,11 +153,12 @@ pub(crate) async fn flood_of_probes(as_whom: &Credentials, to: SocketAddr, count
             return;
         }
     }
-    // A stream tells when what came before it has been sent.
+    // A round trip on a stream shows that the earlier datagrams have been sent.
     let _ = inspect(&connection, &codeco_actors::fabric::InspectRequest::Events).await;
 }
 
-/// Sends control messages over an actor session of its own, as a real member does. Returns how many came back.
+/// Sends control messages over a new actor session, as a real member does. Returns the number of messages in
+/// the reply.
 pub(crate) async fn order(as_whom: &Credentials, to: SocketAddr, messages: Vec<ControlMessage>) -> usize {
     let (_transport, connection) = connected(as_whom, to).await;
     let (send, receive) = connection.open_bi(StreamKind::ActorSession).await.unwrap();
@@ -171,8 +174,8 @@ pub(crate) async fn order(as_whom: &Credentials, to: SocketAddr, messages: Vec<C
     wire::decode::<ControlBatch>(&answer).unwrap().messages.len()
 }
 
-/// Asks to join with `token` and a request that wishes to be called `wish`; the identity in the certificate, or why
-/// there is none.
+/// Requests to join with `token` and a signing request that asks for the given name. Returns the identity in
+/// the issued certificate, or the reason for the refusal.
 pub(crate) async fn join(ca: &Ca, to: SocketAddr, token: &JoinToken, wish: &str) -> Result<Identity, String> {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let mut wishes = rcgen::CertificateParams::default();
@@ -194,7 +197,7 @@ pub(crate) async fn join(ca: &Ca, to: SocketAddr, token: &JoinToken, wish: &str)
     }
 }
 
-/// One request to the API over TLS, whatever the token. Returns status and body.
+/// Sends one API request over TLS, with any token or none. Returns the status and the body.
 pub(crate) fn ask_api(
     ca: &Ca,
     api: SocketAddr,
@@ -217,7 +220,8 @@ pub(crate) fn ask_api(
     )
     .unwrap();
     let mut answer = Vec::new();
-    // A server that just closes the connection is an error to rustls; what came before it counts.
+    // rustls reports an error if the server closes without a TLS alert; the data read before that is still
+    // valid.
     let _ = stream.read_to_end(&mut answer);
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());

@@ -1,5 +1,5 @@
-//! Most nodes of a cluster go missing at once: their lead moves nothing until they are back, or an operator says that they
-//! are gone.
+//! The brake: most nodes of a cluster go missing at once. The lead moves no replica until they return, or
+//! until an operator releases the brake.
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{ClusterView, Condition, EventView};
@@ -32,7 +32,7 @@ fn events(fleet: &Fleet, reason: &str) -> Vec<EventView> {
     events.into_iter().filter(|event| event.reason == reason).collect()
 }
 
-/// Process and node of each replica that needs no lease.
+/// Node and process id of each replica that needs no lease.
 fn autonomous(fleet: &Fleet) -> BTreeMap<String, (String, u32)> {
     let replicas = fleet.running().unwrap().into_iter().filter(|r| !r.service.as_str().contains(FENCED));
     replicas
@@ -40,7 +40,7 @@ fn autonomous(fleet: &Fleet) -> BTreeMap<String, (String, u32)> {
         .collect()
 }
 
-/// Four of seven nodes that do not vote, so that the lead stays.
+/// The four of the seven nodes that are not voters, so that killing them does not affect the lead.
 fn victims(fleet: &Fleet) -> Vec<(usize, String)> {
     let voters = fleet
         .until("three voters", |fleet| {
@@ -58,7 +58,7 @@ fn victims(fleet: &Fleet) -> Vec<(usize, String)> {
 }
 
 fn cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an_operator_says_so() {
-    // The brake lasts as long as a lease and a bit: four agents have to start within that.
+    // The brake lasts a little longer than a lease; four agents must restart within that time.
     let mut fleet = Fleet::start(Shape { clusters: 1, nodes: NODES, lease: Lease::Ends }).unwrap();
     let victims = victims(&fleet);
     let file = fleet.write_manifest("alpha", &app("alpha", 3, 7)).unwrap();
@@ -103,7 +103,8 @@ fn cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an
     let released = events(&fleet, "BrakeReleased");
     assert!(released.iter().any(|event| event.message.contains("enough nodes are back")), "{released:?}");
 
-    // Now they are gone for good, as far as the operator knows. The word is given to a member that does not lead.
+    // This time the operator considers the nodes permanently gone, and releases the brake at a member that is
+    // not the lead.
     for (at, _) in &victims {
         fleet.local.kill(Some(*at));
     }

@@ -1,5 +1,5 @@
-//! Many changes in a row, some bad, while agents and the hub are killed. The copies themselves write down when they begin and
-//! end.
+//! Many application changes in a row, some of them broken, while agents and the hub are killed. The copies
+//! log their own starts and ends.
 
 use std::fs;
 use std::path::Path;
@@ -12,11 +12,11 @@ pub(crate) const STORIES: &[Story] =
 
 const CHANGES: u32 = 117;
 
-/// A bad version only says that it was tried.
+/// Builds a version of the manifest. A bad version only records that it was tried, and then fails.
 fn manifest(told: &Path, version: u32, is_bad: bool) -> String {
     let fails = format!("echo {version} > {}.bad; exit 1; tell() {{", told.display());
     let text = app(told, version).replace("tell() {", if is_bad { &fails } else { "tell() {" });
-    // A copy may be ended before it has said that it begins.
+    // A copy may be stopped before it has logged its start.
     text.replace("trap 'ends;", "trap '[ -z \"$begun\" ] || ends;")
         .replace("\"$1\" begins", "\"$1\" begins; begun=yes")
 }
@@ -37,7 +37,7 @@ fn changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothi
     for version in 1..=CHANGES {
         let is_bad = version < CHANGES && lot.u8(..4) == 0;
         apply(&fleet, version, is_bad, &[]);
-        // Most changes are overtaken by the next after their first copy; some get further.
+        // Most changes are superseded by the next one after their first copy starts; some get further.
         let copies = if lot.u8(..4) == 0 { lot.usize(2..=6) } else { 1 };
         let has_begun = |_: &Fleet| {
             let tried = fs::read_to_string(told.with_extension("bad")).unwrap_or_default();
@@ -75,7 +75,7 @@ fn changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothi
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
 }
 
-/// An agent, or the hub.
+/// Kills and restarts an agent, or the hub if `agent` is `None`.
 fn kill_and_start(fleet: &mut Fleet, agent: Option<usize>) {
     fleet.local.kill(agent);
     match agent {

@@ -22,7 +22,7 @@ const APP: &str = "app/media-streaming";
 fn application_is_applied_shown_explained_read_and_deleted_without_a_trace() {
     let stage = Stage::new(2, 2, RuntimeKind::Process);
     let example = workspace("deploy/examples/media-streaming-process.yaml");
-    // A hub that has heard of one cluster only has no runner-up to name.
+    // Wait for both clusters: a hub that knows only one has no runner-up to name.
     stage.clusters_ready();
     let said = stage.run(&["apply", "-f", example.to_str().unwrap()]).ok();
     assert!(said.contains("app/media-streaming created"), "{said}");
@@ -53,7 +53,7 @@ fn lists_are_shown_in_every_form(stage: &Stage) {
         let yaml = stage.run(&["get", kind, "-o", "yaml"]).ok();
         assert!(yaml.contains("\nitems:\n- "), "{yaml}");
     }
-    // Nodes tell them a moment later than that they are ready.
+    // Nodes report process ids a moment after readiness.
     let processes: BTreeSet<u64> = until("the process of each replica to be known", || {
         let replicas = stage.list(&["get", "replicas"]);
         let pids: Option<BTreeSet<u64>> = replicas.iter().map(|replica| replica["pid"].as_u64()).collect();
@@ -63,7 +63,7 @@ fn lists_are_shown_in_every_form(stage: &Stage) {
         assert!(Path::new(&format!("/proc/{pid}")).exists(), "{pid}");
     }
     assert_eq!(processes.len(), 5, "each replica is a process of its own");
-    // Two nodes of the same name are told apart wherever they speak.
+    // Nodes with the same name in different clusters are distinguished in the output.
     let members: BTreeSet<String> = stage
         .list(&["get", "actors"])
         .iter()

@@ -1,5 +1,5 @@
-//! Agents are killed with SIGKILL at random moments, also while work is being placed. Nothing promised may be lost,
-//! nothing may run twice, every process must be accounted for, and the work must run again.
+//! Agents are killed with SIGKILL at random moments, including during placement. No promise may be lost, no
+//! fenced replica may run twice, every process must be accounted for, and all replicas must run again.
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -20,7 +20,7 @@ pub(crate) const STORIES: &[Story] = &[
 ];
 
 const KILLS: u32 = 50;
-/// Kills between two times when the fleet is left alone until it is at rest.
+/// Kills between two pauses in which the fleet settles.
 const KILLS_PER_ROUND: u32 = 10;
 const APPS: [&str; 3] = ["alpha", "beta", "gamma"];
 
@@ -28,21 +28,21 @@ fn seed() -> u64 {
     std::env::var("CODECO_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
-/// A fleet that is being treated badly.
+/// A fleet whose agents are killed at random.
 struct Rough {
     fleet: Fleet,
     watch: Watch,
     random: fastrand::Rng,
-    /// Applications that must be there at the end, with the numbers of their replicas.
+    /// Applications that must exist at the end, with their fenced and autonomous replica counts.
     wanted: BTreeMap<&'static str, (u32, u32)>,
-    /// Agents that are down, and when they are started again.
+    /// Agents that are down, with their restart times.
     down: BTreeMap<usize, Instant>,
-    /// What was in the journals when they were last looked at.
+    /// The journals as last read.
     books: Option<Books>,
 }
 
 impl Rough {
-    /// Asks for something and kills an agent before, while or after it is being done.
+    /// Issues a command and kills an agent before, during or after its execution.
     fn kill_while_placing(&mut self) -> Result<(), Trouble> {
         let name = *self.random.choice(&APPS).unwrap();
         let order = match self.random.u32(0..6) {
@@ -59,7 +59,7 @@ impl Rough {
             (0..self.fleet.local.agents().len()).filter(|at| !self.down.contains_key(at)).collect();
         let victim = *self.random.choice(&up).unwrap();
         self.fleet.local.kill(Some(victim));
-        // The victim is back before its lease has ended, or after its lead has waited it out.
+        // The victim returns either before its lease expires, or after the lead has waited it out.
         let pause = if self.random.bool() {
             Duration::from_millis(self.random.u64(0..500))
         } else {
@@ -79,8 +79,8 @@ impl Rough {
         Ok(())
     }
 
-    /// The hub was never touched: it takes every order, but for a new application in the place of one that is still
-    /// being deleted.
+    /// Records a command's result. The hub is never killed, so it accepts every command, except reapplying an
+    /// application that is still being deleted.
     fn note(&mut self, name: &'static str, size: Option<(u32, u32)>, output: &Output) {
         let said = String::from_utf8_lossy(&output.stderr);
         match size {
@@ -93,7 +93,7 @@ impl Rough {
         };
     }
 
-    /// Starts again what is due; at most half of the agents stay down.
+    /// Restarts the agents that are due. At most half of the agents stay down.
     fn restart_due(&mut self, all: bool) -> Result<(), Trouble> {
         let half = self.fleet.local.agents().len() / 2;
         while let Some((at, due)) = self.down.iter().min_by_key(|(_, due)| **due).map(|(at, due)| (*at, *due))
@@ -166,7 +166,7 @@ fn agent_killed_for_good_has_its_work_run_again_elsewhere() {
     let of_node = |at: usize, fleet: &Fleet| fleet.local.agents()[at].name.clone();
     let count =
         |name: &str| before.iter().filter(|r| r.node.as_ref().is_some_and(|n| n.as_str() == name)).count();
-    // The lead is the first agent; its own death is another story.
+    // Spare the first agent, which is the lead; another story covers its death.
     let victim = (1..3).max_by_key(|at| count(&of_node(*at, &fleet))).unwrap();
     let name = of_node(victim, &fleet);
     let moving = count(&name);
@@ -193,7 +193,7 @@ fn agent_killed_for_good_has_its_work_run_again_elsewhere() {
         lost.unwrap().saturating_sub(killed_at).as_secs_f64(),
         again.as_secs_f64()
     );
-    // The old copies that need no lease still run under their guard. Once their agent is back they are told to go.
+    // The old autonomous copies still run under their guard. They are stopped once their agent is back.
     fleet.local.start_agent(victim).unwrap();
     fleet.local.wait_agent(victim).unwrap();
     fleet.settle(&[("alpha".to_owned(), 9)]).unwrap();
@@ -218,7 +218,7 @@ fn fleet_stopped_while_an_agent_is_dead_leaves_nothing_behind() {
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
 }
 
-/// The checks above are worth something only if they see what is wrong.
+/// Tests the checks themselves: they must detect real violations.
 fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
     let mut fleet = Fleet::start(Shape { clusters: 1, nodes: 1, lease: Lease::Ends }).unwrap();
     let file = fleet.write_manifest("alpha", &app("alpha", 1, 1)).unwrap();

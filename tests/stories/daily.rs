@@ -1,5 +1,5 @@
-//! The commands of every day: plan, history, rollback, restart, exec and logs; a peer found by its name; limits; a cluster that
-//! is gone.
+//! Everyday commands (plan, history, rollback, restart, exec and logs), service discovery by name, resource
+//! limits, and forgetting a lost cluster.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};

@@ -1,5 +1,5 @@
-//! `codeco dev` as a person runs it: Ctrl-C leaves nothing behind, a second start is the same fleet again, and when it
-//! is killed itself, its children stop in order.
+//! `codeco dev` as a user runs it. Ctrl-C leaves no process behind, a second start restores the same fleet,
+//! and its children shut down cleanly if it is killed.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
@@ -49,7 +49,7 @@ impl Dev {
         Self { child, lines, seen: Vec::new(), contexts }
     }
 
-    /// Waits for a line with this text.
+    /// Waits for an output line that contains `text`.
     fn says(&mut self, text: &str) -> String {
         loop {
             match self.lines.recv_timeout(PATIENCE) {
@@ -69,7 +69,7 @@ impl Dev {
         serde_json::from_str::<Value>(&list).unwrap()["items"].as_array().unwrap().clone()
     }
 
-    /// Processes of all replicas. Their nodes tell them a moment later than that they are ready.
+    /// Process ids of all replicas. Nodes report them a moment after readiness.
     fn running(&self) -> Vec<u64> {
         until("the process of each replica to be known", || {
             let replicas = self.items("replicas");
@@ -78,7 +78,7 @@ impl Dev {
         })
     }
 
-    /// Names and identities that must survive.
+    /// The names and ids that must survive a restart.
     fn memory(&self) -> BTreeSet<String> {
         let nodes = self.items("nodes").into_iter().map(|node| node["id"].to_string());
         let apps = self.items("apps").into_iter().map(|app| format!("{} {}", app["name"], app["uid"]));
@@ -93,13 +93,13 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // Ended already, unless a test fails.
+        // The process has already exited, unless the test failed.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Processes that name `folder` in their arguments or environment: everything a fleet has started.
+/// Processes with `folder` in their arguments or environment, which covers all that a fleet starts.
 fn processes_of(folder: &Path) -> Vec<String> {
     let needle = folder.to_str().unwrap();
     let own = std::process::id();
@@ -111,19 +111,20 @@ fn processes_of(folder: &Path) -> Vec<String> {
             String::from_utf8_lossy(&bytes).replace('\0', " ")
         };
         let command = read("cmdline");
-        // A zombie has neither; it has ended, and its parent will see to it.
+        // A zombie has neither. It has exited, and its parent will reap it.
         let ours = command.contains(needle) || read("environ").contains(needle);
         ours.then(|| format!("{pid}: {command}"))
     });
     named.collect()
 }
 
-/// Processes of these groups: a replica leads a group of its own.
+/// Processes in the groups of these leaders. Each replica leads its own process group.
 fn in_groups(leaders: &[u64]) -> Vec<String> {
     let entries = std::fs::read_dir("/proc").unwrap().flatten();
     let stats = entries.filter_map(|entry| std::fs::read_to_string(entry.path().join("stat")).ok());
     let group = |stat: &str| {
-        // After the name, which may contain anything: state, parent, group (proc(5)). A zombie has ended.
+        // The fields after the name, which may contain any character, are state, parent and group (proc(5)).
+        // Skip zombies.
         let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
         (*fields.first()? != "Z").then(|| fields.get(2)?.parse::<u64>().ok())?
     };
@@ -146,7 +147,7 @@ fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back
     let before = dev.memory();
     assert_eq!(before.len(), 7, "{before:?}");
     let running = dev.running();
-    // What may run once only knows the file for its checkpoint, and so is among them.
+    // Fenced replicas match too, through the path of their checkpoint file, so keep only `codeco` processes.
     let mut all = processes_of(folder.path());
     all.retain(|process| process.contains(&format!(" {} ", program())));
     assert_eq!(all.len(), 14, "dev, hub, and six agents with a guard each: {all:#?}");
@@ -172,7 +173,7 @@ fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back
     assert_eq!(dev.memory(), before);
 
     let running = dev.running();
-    // Whatever becomes of the command, nothing it has started outlives it.
+    // Even if the command is killed, none of its children outlives it.
     dev.signal(Signal::KILL);
     dev.child.wait().unwrap();
     nothing_is_left(folder.path());

@@ -1,5 +1,5 @@
-//! The lead of a cluster is elected: it may be killed, cut down to a minority, or lose its disk, and the cluster goes on
-//! as far as a majority of its voters allows.
+//! Lead election: the lead is killed, left in a minority, or loses its disk. The cluster keeps working as
+//! long as a majority of its voters remains.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
@@ -31,7 +31,8 @@ fn cluster(fleet: &Fleet) -> Result<ClusterView, String> {
     clusters.into_iter().next().ok_or_else(|| "no cluster is known".to_owned())
 }
 
-/// Waits until so many vote and answer, none of them of these lives; returns them by node.
+/// Waits until there are `count` responsive voters, none with an incarnation in `not`. Returns their
+/// incarnations by node.
 fn voters(fleet: &Fleet, count: usize, not: &[&str]) -> BTreeMap<String, String> {
     let look = |fleet: &Fleet| {
         let cluster = cluster(fleet)?;
@@ -68,7 +69,7 @@ fn agent(fleet: &Fleet, name: &str) -> usize {
     fleet.local.agents().iter().position(|agent| agent.name == name).unwrap()
 }
 
-/// Process of each replica, by its name and node.
+/// Process id of each replica, by replica name and node.
 fn pids(fleet: &Fleet) -> BTreeMap<(String, String), u32> {
     let replicas = fleet.running().unwrap().into_iter();
     replicas
@@ -85,7 +86,7 @@ fn event(fleet: &Fleet, member: &str, reason: &str) -> Result<(), Trouble> {
 }
 
 fn lead_killed_another_member_leads_and_what_runs_elsewhere_is_left_alone() {
-    // The next lead has to renew the leases of the others before they end.
+    // Long leases, because the next lead must renew the other nodes' leases before they expire.
     let mut fleet = fleet(4, Lease::Steady);
     apply(&fleet, "alpha", 3, 3);
     fleet.settle(&[("alpha".to_owned(), 6)]).unwrap();
@@ -177,7 +178,7 @@ fn cold_boot_without_hub_runs_what_is_autonomous_on_one_node_and_the_rest_with_a
         let (_, book) = books.ledgers.iter().find(|(name, _)| name.ends_with(node)).unwrap();
         book.held.keys().filter(|replica| replica.contains(FENCED) == fenced).cloned().collect()
     };
-    // The node with most of both kinds comes first.
+    // Start with a node that holds both fenced and autonomous replicas, if there is one.
     let mut names: Vec<String> = fleet.local.agents().iter().map(|agent| agent.name.clone()).collect();
     names.sort_by_key(|name| {
         std::cmp::Reverse(held(name, true).len().min(1) + held(name, false).len().min(1))
@@ -246,7 +247,7 @@ fn lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time() {
     let (lead, _) = lead_above(&fleet, 0);
     let watch = Watch::start(fleet.state());
 
-    // A voter in another life of its journal.
+    // A voter loses its journal and returns with a new incarnation.
     let voter = lives.keys().find(|name| **name != lead).unwrap().clone();
     let at = agent(&fleet, &voter);
     fleet.local.kill(Some(at));
@@ -256,7 +257,7 @@ fn lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time() {
     assert_ne!(renewed[&voter], lives[&voter]);
     assert_eq!(renewed[&lead], lives[&lead], "the others are left alone");
 
-    // The lead loses all records. It may be another one by now.
+    // The lead, which may have changed meanwhile, loses its journal.
     let (lead, term) = lead_above(&fleet, 0);
     let at = agent(&fleet, &lead);
     fleet.local.kill(Some(at));

@@ -1,4 +1,4 @@
-//! Energy as nodes measure it: what it does to placement, and that account of it is kept.
+//! Energy measured by nodes: its effect on placement, and its accounting.
 use codeco_console::local;
 use codeco_tests::{Fleet, Lease, PlayedKepler, Shape};
 use codeco_tests::{Story, story};
@@ -6,8 +6,8 @@ use codeco_tests::{Story, story};
 pub(crate) const STORIES: &[Story] =
     &[story!(greenness_follows_measured_energy_where_latency_stays_beside_its_partner, 3)];
 
-/// A sensor bound to the first node, and a worker that it sends to. What the channel asks for is of the order of what
-/// two processes of one machine are apart, so that the delay between these nodes matters, and does not decide alone.
+/// A sensor pinned to the first node, and a worker that it sends to. The channel's delay limit is close to
+/// the delay between two local processes, so that delay matters but does not decide alone.
 fn manifest(name: &str, profile: &str) -> String {
     let container = |cpu: &str| {
         format!(
@@ -47,7 +47,7 @@ fn joules(fleet: &Fleet, agent: usize, metric: &str) -> f64 {
         .unwrap_or_else(|| panic!("no {metric}: {text}"))
 }
 
-/// The node on which a worker would be, as the lead bids now, and the whole plan.
+/// Returns the node that the lead would now choose for the worker, and the whole plan.
 fn planned(fleet: &Fleet, file: &str) -> Result<(String, String), String> {
     let plan = fleet.plan(file).map_err(|e| e.to_string())?;
     let worker = plan.replicas.iter().find(|replica| replica.service.as_str() == "worker").unwrap();
@@ -69,7 +69,7 @@ fn greenness_follows_measured_energy_where_latency_stays_beside_its_partner() {
     let wanted = [("green", "Greenness", "node-2"), ("fast", "Latency", "node-1")];
     let [green, fast] =
         wanted.map(|(name, profile, _)| fleet.write_manifest(name, &manifest(name, profile)).unwrap());
-    // As declared the first node is the thriftier one. As measured it is not, by far.
+    // The first node is more efficient by its declared power, but far less efficient by measured power.
     await_plan(&fleet, &green, "node-1");
     let keplers = [PlayedKepler::drawing(400.0).unwrap(), PlayedKepler::drawing(4.0).unwrap()];
     for (at, kepler) in keplers.iter().enumerate() {
@@ -90,7 +90,7 @@ fn greenness_follows_measured_energy_where_latency_stays_beside_its_partner() {
         assert_eq!(worker.node.as_ref().unwrap().as_str(), node, "{why}");
     }
 
-    // What they use is told, and where the figure is from.
+    // The applications' energy use is reported, together with its source.
     let told = fleet.until("the energy of both to be known", |fleet| {
         let apps = fleet.apps().map_err(|e| e.to_string())?;
         let known = apps.iter().all(|app| !app.energy.used.is_empty() && app.energy.unknown_on.is_empty());
@@ -105,7 +105,7 @@ fn greenness_follows_measured_energy_where_latency_stays_beside_its_partner() {
     let node = fleet.codeco(&["describe", "node/node-1"]).unwrap();
     assert!(node.contains("energy-source") && node.contains("kepler (discovered"), "{node}");
 
-    // An agent that is killed goes on from its accounts, and from what Kepler has counted meanwhile.
+    // A killed agent resumes from its saved totals, and adds the energy that Kepler counted meanwhile.
     let counted = "codeco_node_energy_joules_total{source=\"kepler\"}";
     let before = joules(&fleet, 0, counted);
     fleet.local.kill(Some(0));

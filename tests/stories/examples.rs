@@ -1,5 +1,5 @@
-//! The six examples, one per use case, on a fleet of three clusters of three nodes, of which one plays a cloud: they all
-//! run, and a program judges the KPI each of them names.
+//! The six examples, one per use case, on three clusters of three nodes; one cluster stands in for a cloud.
+//! All examples run at once, and each must meet the KPI that it names.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
@@ -26,7 +26,7 @@ fn example(file: &str) -> String {
     fs::canonicalize(path).unwrap().display().to_string()
 }
 
-/// What the fleet says of itself at one time.
+/// The fleet's replicas, nodes and decisions at one time.
 struct Seen {
     replicas: Vec<ReplicaView>,
     nodes: BTreeMap<(String, String), NodeView>,
@@ -43,12 +43,12 @@ impl Seen {
         })
     }
 
-    /// The same once no copy is being replaced any more.
+    /// Takes a snapshot once no copy is being replaced.
     fn at_rest(fleet: &Fleet) -> Self {
         let look = |fleet: &Fleet| {
             let seen = Self::of(fleet).map_err(|e| e.to_string())?;
             let busy: Vec<&ReplicaView> = seen.replicas.iter().filter(|r| !r.ready).collect();
-            // A member that does not answer at once is left out of a list of decisions.
+            // The list of decisions omits members that do not answer at once.
             let decided =
                 |r: &&ReplicaView| seen.decisions.iter().any(|d| d.token.is_some() && d.token == r.token);
             let untold: Vec<&ReplicaView> = seen.replicas.iter().filter(|r| !decided(r)).collect();
@@ -64,7 +64,7 @@ impl Seen {
         self.replicas.iter().filter(move |r| r.app.as_str() == app && r.service.as_str() == service)
     }
 
-    /// Places of all copies of a service; an error if one of them is not ready, as while it is being replaced.
+    /// Cluster and node of all copies of a service. Fails if a copy is not ready, as during its replacement.
     fn ready_places(&self, app: &str, service: &str) -> Result<Vec<(String, String)>, String> {
         let place = |r: &ReplicaView| match (&r.cluster, &r.node) {
             (Some(cluster), Some(node)) if r.ready => Ok((cluster.to_string(), node.to_string())),
@@ -73,7 +73,7 @@ impl Seen {
         self.copies(app, service).map(place).collect()
     }
 
-    /// The same where the fleet has settled.
+    /// Like `ready_places`, for a settled fleet.
     fn places(&self, app: &str, service: &str) -> Vec<(String, String)> {
         self.ready_places(app, service).unwrap()
     }
@@ -82,7 +82,8 @@ impl Seen {
         self.nodes[place].labels.get(key).map(String::as_str)
     }
 
-    /// The sum over channels of delay, each in parts of its limit, as the decision that made the present copy knew it.
+    /// Sum of the channel delays, each as a fraction of its limit, from the decision that placed the current
+    /// copy.
     fn delay_in_limits(&self, app: &str, service: &str) -> Result<f64, String> {
         self.delay_of(app, self.copies(app, service).next().ok_or("no copy")?)
     }
@@ -133,7 +134,8 @@ fn cameras_are_watched_in_their_region(seen: &Seen) {
     assert_eq!(seen.places("infrastructure-monitoring", "archive")[0].0, "edge-3");
 }
 
-/// Nodes of `codeco dev` have four cores; at the edge 120, 160 and 200 W at full load, in the cloud 400 W.
+/// Nodes of `codeco dev` have four cores. At full load they draw 120, 160 and 200 W at the edge, and 400 W in
+/// the cloud.
 fn grid_draws_little_and_stays_in_its_region(seen: &Seen) {
     let watts = |(cluster, node): &(String, String)| match (cluster.as_str(), node.as_str()) {
         ("edge-3", _) => 400.0,
@@ -156,8 +158,8 @@ fn grid_draws_little_and_stays_in_its_region(seen: &Seen) {
 
 fn media_stay_within_their_delay(seen: &Seen) {
     assert_eq!(seen.places("media-streaming", "edge-cache").len(), 2);
-    // Each copy has an ASSURED channel to each copy of the other end that was there before it: five partners at most,
-    // each within its limit.
+    // Each copy has an ASSURED channel to each earlier copy of the other service: at most five partners, each
+    // within its limit.
     for service in ["origin", "transcoder", "edge-cache"] {
         for copy in seen.copies("media-streaming", service) {
             let delay = seen.delay_of("media-streaming", copy).unwrap();
@@ -178,7 +180,7 @@ fn controller_is_one_and_near(seen: &Seen) -> Result<(), String> {
     assert_eq!((vehicles.len(), controller.len()), (1, 1));
     assert_eq!(vehicles[0], ("edge-2".to_owned(), "node-2".to_owned()));
     assert_eq!(controller[0].0, "edge-2", "an ASSURED channel keeps it there");
-    // Two channels, each of at most its limit.
+    // Two channels, each within its limit.
     let delay = seen.delay_in_limits("agv-control", "controller")?;
     if delay <= 2.0 { Ok(()) } else { Err(format!("{delay} limits")) }
 }
@@ -234,7 +236,7 @@ fn twin_follows(fleet: &Fleet) {
     }
 }
 
-/// The highest step that a copy has written into a log of its node.
+/// The highest step number that a copy has written to a log below `folder`.
 fn step(folder: &Path, index: usize) -> u64 {
     let mut best = 0;
     let mut folders = vec![folder.to_path_buf()];
@@ -264,7 +266,7 @@ fn buildings_run_on_without_a_hub(fleet: &mut Fleet, seen: &Seen) {
     fleet
         .until("the buildings go on", |_| {
             let now = [step(&agents, 0), step(&agents, 1)];
-            // Longer than a lease: what needs one would have ended.
+            // Six steps take longer than a lease, so a fenced copy would have been stopped.
             let went_on = now.iter().zip(before).all(|(now, before)| *now >= before + 6);
             if went_on { Ok(()) } else { Err(format!("steps {before:?} and now {now:?}")) }
         })

@@ -1,5 +1,5 @@
-//! A replica that may run once only goes on where the copy before it has stopped: what that left travels along, whoever
-//! is killed meanwhile. Told by the application itself, a shell script that counts.
+//! Checkpoint hand-over: a fenced replica resumes from the checkpoint of its previous copy, even if members
+//! are killed meanwhile. The evidence comes from the application itself, a shell script that counts.
 use std::fs;
 use std::path::PathBuf;
 use std::process::Child;
@@ -11,7 +11,7 @@ use codeco_tests::{Story, story};
 pub(crate) const STORIES: &[Story] =
     &[story!(replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_meanwhile, 4)];
 
-/// Counts, from what it is told or from nothing, and takes a moment to end.
+/// An application that counts up from its checkpoint or from zero, and takes two seconds to stop.
 fn counter(diary: &str) -> String {
     format!(
         r#"apiVersion: codeco.he-codeco.eu/v1alpha1
@@ -55,7 +55,8 @@ impl Scene {
         words.filter(|words| words[0] == kind).collect()
     }
 
-    /// Waits for the start of this number; what that copy was told, and where it runs.
+    /// Waits for the start of copy `number`. Returns the count that it resumed from, the checkpoint's
+    /// freshness, and its node.
     fn start(&self, number: usize) -> (u64, String, String) {
         let begun = self.fleet.until(&format!("copy {number} begins"), |_| {
             let begun = self.lines("began");
@@ -65,13 +66,13 @@ impl Scene {
         (count.parse().unwrap(), fresh.clone(), node.clone())
     }
 
-    /// Waits until the one copy is known to serve: nobody stops what does not.
+    /// Waits until the copy is reported ready; a copy that is not ready would not be stopped.
     fn serves(&self) {
         let wanted = [("counter".to_owned(), 1)];
         self.fleet.settle(&wanted).unwrap();
     }
 
-    /// How far the last copy that ended in order had come.
+    /// The count reached by the last copy that stopped cleanly.
     fn last(&self) -> u64 {
         self.lines("ended").last().unwrap()[1].parse().unwrap()
     }
@@ -85,7 +86,7 @@ impl Scene {
         self.fleet.local.agents().iter().position(|agent| agent.name == node).unwrap()
     }
 
-    /// Drains a node, and waits until its copy, number `number`, is about to end.
+    /// Drains a node, and waits until its copy, number `number`, begins to stop.
     fn drain(&self, node: &str, number: usize) -> Child {
         let draining = self.fleet.begin(&["drain", &format!("edge-1/{node}")]).unwrap();
         let ending = self.fleet.until("the copy is asked to end", |_| {
@@ -111,7 +112,7 @@ impl Scene {
 }
 
 fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_meanwhile() {
-    // Longer than an agent takes to start again: the lead stays the lead while it does.
+    // The lease outlasts an agent's restart, so that a restarting lead stays the lead.
     let fleet = Fleet::start(Shape { clusters: 1, nodes: 3, lease: Lease::Steady }).unwrap();
     let diary = fleet.state().join("diary");
     let file = fleet.write_manifest("counter", &counter(&diary.display().to_string())).unwrap();
@@ -122,7 +123,7 @@ fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_mea
     scene.serves();
     let watch = Watch::start(scene.fleet.state());
 
-    // Its agent is killed while it ends: what it leaves is found by the next life of the agent.
+    // Kill the agent while its copy stops: the restarted agent must find the checkpoint.
     let draining = scene.drain(&first, 1);
     let at = scene.agent(&first);
     scene.kill(at);
@@ -133,7 +134,7 @@ fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_mea
     scene.open(&first, draining);
     scene.serves();
 
-    // Its node may lead by now. What follows is about a lead elsewhere.
+    // The next step needs the lead on another node, so move the copy until that holds.
     let mut copy = 2;
     while scene.lead() == here {
         assert!(copy < 10, "wherever it goes, its node leads");
@@ -146,7 +147,7 @@ fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_mea
         here = next;
     }
 
-    // The lead is killed while it ends: the next one asks again.
+    // Kill the lead while the copy stops: the next lead must ask again.
     let lead = scene.lead();
     let draining = scene.drain(&here, copy);
     let at = scene.agent(&lead);
@@ -158,7 +159,8 @@ fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_mea
     scene.open(&here, draining);
     scene.serves();
 
-    // A copy that is lost without a word leaves the last reference there is, and that is said.
+    // If a copy is lost without a checkpoint, its successor gets the previous checkpoint, marked as not
+    // fresh.
     let left = scene.last();
     let at = scene.agent(&third);
     scene.kill(at);

@@ -1,5 +1,5 @@
-//! Strangers, impostors and noise against one running fleet of real processes: each is refused with the right reason,
-//! told once, counted, and disturbs nothing else.
+//! Unknown peers, impostors and garbage traffic against one running fleet of real processes. Each is refused
+//! for the right reason, logged once and counted, and disturbs nothing else.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -26,7 +26,7 @@ pub(crate) const STORIES: &[Story] =
     &[story!(fleet_under_attack_refuses_each_attacker_with_the_reason_once_and_nothing_else_is_disturbed, 5)
         .first()];
 
-/// How often each attack is repeated, to see that repeats are counted and not told again.
+/// Repetitions of each attack, to check that repeats are counted but not logged again.
 const TIMES: u64 = 3;
 
 /// A fleet under attack.
@@ -43,10 +43,10 @@ fn fleet_under_attack_refuses_each_attacker_with_the_reason_once_and_nothing_els
     let guard = runtime.enter();
     let mut impostors = Vec::new();
     let (hub, peer) = (false_hub.to_string(), false_peer.to_string());
-    // A node that is flooded, on a machine that is busy, shall not be missed.
+    // Keep the long default lease, so that a flooded node on a busy machine is not declared lost.
     let agent_args = ["--hub", &hub, "--peer", &peer].into_iter().map(OsString::from);
     let stage = Stage::with(2, 2, RuntimeKind::Simulated, agent_args.collect(), |fleet| {
-        // Both have good certificates of this fleet, for something else than they pretend to be.
+        // Both impostors have valid certificates of this fleet, but for another role than they claim.
         let ca = authority(&fleet.hub_state());
         for (address, role) in [(false_hub, node_of("edge-1")), (false_peer, node_of("edge-9"))] {
             impostors.push(runtime.block_on(attacker::listen(address, &credentials(&ca, role))));
@@ -76,7 +76,7 @@ fn fleet_under_attack_refuses_each_attacker_with_the_reason_once_and_nothing_els
 }
 
 impl Siege {
-    /// `attack` is refused by `member` for `reason`, `TIMES` times; told once.
+    /// Runs `attack` `TIMES` times, and checks that `member` refuses it for `reason` and logs that once.
     fn refused(&self, member: &str, reason: &str, text: &str, attack: impl FnMut()) {
         let metric = format!("codeco_transport_refusals_total{{reason=\"{reason}\"}}");
         let text = format!("{reason}: {text}");
@@ -104,7 +104,7 @@ impl Siege {
         assert_eq!(lines.len(), 1, "{said:?} in the log of {member}: {lines:#?}");
     }
 
-    /// Agents dial it again and again, because they were told to, and never believe it.
+    /// Agents keep dialling the impostor because it is in their configuration, but never accept it.
     fn impostor_is_left_alone(&self, address: SocketAddr, expected: &str) {
         for member in ["edge-1/node-1", "edge-2/node-2"] {
             self.refused(member, "wrong_identity", "", || {});
@@ -128,7 +128,7 @@ impl Siege {
         }
     }
 
-    /// The certificate says what the token says, whatever the request wishes for.
+    /// The certificate carries the token's identity, regardless of the name in the signing request.
     fn certificate_is_not_made_for_the_name_wished(&self) {
         let token = self.join_token("edge-1", "1h");
         let wish = format!("spiffe://{}/hub/{}", self.ca.trust_domain(), MemberId::random());
@@ -168,7 +168,8 @@ impl Siege {
         }
     }
 
-    /// Another cluster's node learns no more than people may see through it; one of the same cluster causes no faults.
+    /// A node of another cluster may inspect no more than users can see through it. A node of the same
+    /// cluster may not inject faults.
     fn members_ask_nothing_that_is_not_theirs(&self) {
         let panic = InspectRequest::Panic { actor: "ledger".into(), times: 1 };
         for (who, request, why) in [
@@ -222,15 +223,15 @@ impl Siege {
             let mut stream = TcpStream::connect(self.api()).unwrap();
             stream.set_read_timeout(Some(codeco_tests::PATIENCE)).unwrap();
             stream.write_all(b"GET /api/v1/apps HTTP/1.1\r\nhost: hub\r\n\r\n").unwrap();
-            // Closed or reset, with or without an alert.
+            // The server may close or reset the connection, with or without an alert.
             let _ = stream.read_to_end(&mut Vec::new());
         });
     }
 
-    /// A genuine member of the cluster says of another what that one has not said.
+    /// A genuine member of the cluster forges facts of another member.
     fn facts_that_their_owner_has_not_signed_are_not_believed(&self) {
         let liar = credentials(&self.ca, node_of("edge-1"));
-        // What the one says of the other, told to the first again.
+        // Fetch the second node's facts from the first, then send altered versions back.
         let member = "edge-1/node-1";
         let to = self.stage.udp(member);
         let genuine = self.runtime.block_on(attacker::overhear(&liar, to));
@@ -238,7 +239,7 @@ impl Siege {
         assert!(!genuine.delta.facts.is_empty() && !genuine.chain.is_empty(), "{genuine:?}");
         let later = |change: &dyn Fn(&mut SealedDelta)| {
             let mut forged = genuine.clone();
-            // A later life, so that it is not passed over as old.
+            // Use a later incarnation, so that the delta is not skipped as old.
             forged.delta.incarnation += 1_000_000;
             change(&mut forged);
             GossipMessage::Sealed(forged)
@@ -260,7 +261,7 @@ impl Siege {
         assert!(owner.cluster().is_some_and(|cluster| cluster.as_str() == "edge-1"));
     }
 
-    /// Old facts and a neighbour's messages, sent again: all of it is known, none of it changes anything.
+    /// Replays old facts and a neighbour's messages. All are already known, so nothing changes.
     fn what_was_said_before_is_no_news(&self) {
         let parrot = credentials(&self.ca, node_of("edge-1"));
         let heard = self.runtime.block_on(attacker::overhear(&parrot, self.stage.udp("edge-1/node-1")));
@@ -272,7 +273,7 @@ impl Siege {
             self.runtime.block_on(attacker::gossip(&parrot, self.stage.udp(member), &said));
             self.stage.must_be_undisturbed(&self.tokens, "repeated facts");
         }
-        // To a hub, and of another cluster, nobody passes facts on.
+        // Facts are relayed only within a cluster, never to a hub.
         let text = "what only members of one cluster tell each other";
         let message = GossipMessage::Sealed(heard);
         self.refused("hub", "malformed", &format!("{}: gossip: {text}", parrot.identity()), || {

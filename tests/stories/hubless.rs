@@ -1,5 +1,5 @@
-//! The hub is killed. What runs is not touched, clusters take new applications and place them over each other, and a hub
-//! that comes back with nothing but its authority's key sees all of it.
+//! The hub is killed. Running workloads are not disturbed, and agents accept new applications and place them
+//! across clusters. A hub that returns with only its CA key learns the complete state.
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use codeco_transport::{JoinConfig, JoinError, join_fleet};
 pub(crate) const STORIES: &[Story] =
     &[story!(fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all, 5).first()];
 
-/// Process and token of each ready replica, as the member that answers knows them.
+/// Cluster and token of each ready replica, as known to the member that answers.
 fn running(fleet: &Fleet) -> Result<BTreeMap<String, (String, String)>, String> {
     let replicas = fleet.replicas().map_err(|e| e.to_string())?;
     let ready = replicas.into_iter().filter(|row| row.ready);
@@ -59,7 +59,7 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
     try_token(&fleet, &spent).unwrap();
 
     fleet.local.kill(None);
-    // An agent answers: it shows what it speaks for, and takes what is new.
+    // An agent answers instead: it shows the applications that it is home of, and accepts new ones.
     let spread = "  placement:\n    spread: {maxPerCluster: 2}\n";
     let after = app("after", 1, 3).replace("  placement:\n", spread);
     let after_file = fleet.write_manifest("after", &after).unwrap();
@@ -70,8 +70,8 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
         after.values().map(|(cluster, _)| cluster.as_str()).collect();
     assert_eq!(clusters.len(), 2, "placed over all clusters that are reached: {after:#?}");
 
-    // One application's home is the hub, whose disk is still there, the other's is an agent: together they account for
-    // everything.
+    // One application's home is the hub, whose disk still exists, and the other's is an agent. Their journals
+    // together account for every process.
     let earlier = fleet.until("the accounts of both homes balance", |fleet| {
         let (books, found) = audit(fleet.state()).map_err(|e| e.to_string())?;
         Trouble::unless_empty(found).unwrap();
@@ -81,7 +81,7 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
     let earlier = earlier.unwrap();
     assert_eq!(earlier.home.replicas.len(), 8);
 
-    // The hub comes back with its authority's key and nothing else.
+    // The hub returns with only its CA key.
     let state = fleet.local.hub_state();
     for entry in std::fs::read_dir(&state).unwrap().flatten().filter(|entry| entry.file_name() != "ca") {
         let path = entry.path();

@@ -1,5 +1,5 @@
-//! Identity to the end, with real processes: clusters that renew their own certificates, members that come back with an
-//! expired one, wall clocks that are wrong, revocation, and an authority that hands over to another.
+//! Member identity with real processes: clusters that renew their own certificates, members that return with
+//! an expired one, wrong wall clocks, revocation, and CA rotation.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -27,7 +27,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_visible, 3),
 ];
 
-/// Life of certificates where it is short.
+/// Lifetime of short-lived certificates.
 const LIFE: Duration = Duration::from_secs(30);
 
 fn short_lived() -> Vec<OsString> {
@@ -38,7 +38,7 @@ fn wall_now() -> u64 {
     u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
 }
 
-/// The certificate an agent has on disk.
+/// Loads an agent's credentials from its state folder.
 fn kept(state: &Path) -> Credentials {
     Credentials::load(&state.join("member.key"), &state.join("member.pem")).unwrap()
 }
@@ -68,7 +68,8 @@ fn disconnects(stage: &Stage, member: &str) -> usize {
     stage.log(member).lines().filter(|line| line.contains("disconnected")).count()
 }
 
-/// Nobody of a cluster that is cut off ever expires: it leads, places, and takes back who had expired.
+/// The certificates of a cut-off cluster never expire. It keeps its lead, places replicas, and readmits an
+/// agent whose certificate had expired.
 fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_expired_agent_back() {
     let mut stage = Stage::with_hub(1, 3, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
@@ -83,7 +84,7 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     let mode = std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(&issuer).unwrap());
     assert_eq!(mode & 0o777, 0o600);
 
-    // Under load: everybody gets a fresh one, and nobody's connections or replicas notice.
+    // Every member renews while workloads run, without any effect on connections or replicas.
     let tokens = stage.tokens();
     let before: Vec<usize> = members.iter().map(|member| disconnects(&stage, member)).collect();
     until("everybody to have renewed at the hub", || {
@@ -98,7 +99,7 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     let away = 2;
     let expires = kept(&stage.fleet.agents()[away].state).validity().not_after;
     stage.fleet.kill(Some(away));
-    // No packet between the hub and anybody, also who starts again, for as long as it takes: it is healed below.
+    // Cut the hub off from all members, including restarted ones, until the partition is healed below.
     stage.run(&["fault", "partition", "hub", "--for", "15m"]).ok();
     let cut = WallTime(wall_now());
     until("two lives of a certificate to pass", || {
@@ -122,7 +123,7 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     let renewed = kept(&stage.fleet.agents()[away].state);
     assert!(renewed.validity().not_after > expires);
     assert!(renewed.summary().unwrap().issuer.is_some(), "signed by the cluster's issuer");
-    // What is new is placed inside, by the word of an agent.
+    // An agent accepts a new application and places it inside the cluster.
     let inside = stage.folder().join("inside.yaml");
     std::fs::write(&inside, codeco_tests::app("inside", 1, 2)).unwrap();
     stage.run_at(0, &["apply", "-f", inside.to_str().unwrap()]).ok();
@@ -137,7 +138,7 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
 
     stage.run(&["fault", "heal", "hub"]).ok();
     stage.nodes_ready();
-    // The lead has placed elsewhere what was on the node that was away.
+    // The lead has moved the replicas of the node that was away.
     let tokens_now = stage.replicas_ready();
     for (name, token) in &tokens {
         let moved = token.starts_with("edge-1/node-3 ");
@@ -150,7 +151,7 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     });
 }
 
-/// All members of a cluster off for longer than certificates live, and no hub: it starts from what it has on disk.
+/// A cluster is off for longer than its certificates live, and has no hub. It restarts from its disks.
 fn cluster_that_was_off_until_all_certificates_had_expired_starts_again_without_a_hub() {
     let mut stage = Stage::with_hub(1, 2, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.event("edge-1/node-1", "IssuerGranted", "while no hub can be reached", 1);
@@ -192,7 +193,7 @@ fn node_that_returns_with_an_expired_certificate_is_flagged_renews_and_takes_wor
     stage.event("edge-1/node-2", "CertificateRenewed", "a fresh certificate", 1);
 }
 
-/// The hub's clock is right, every node's starts in 1970.
+/// The hub's clock is right, but every node's clock starts in 1970.
 fn nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged() {
     let off = (wall_now() / 1_000).to_string();
     let agent_args: Vec<OsString> = vec![format!("--wall-clock-off-by=-{off}").into()];
@@ -213,7 +214,7 @@ fn nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged() {
         if renewed == 2 { Ok(()) } else { Err(format!("{certs:#?}")) }
     });
     stage.must_be_undisturbed(&tokens, "renewals by an unknown clock");
-    // A later life is later, though the clock starts in 1970 again.
+    // A restarted agent counts as the later life, although its clock starts in 1970 again.
     stage.fleet.kill(Some(1));
     stage.fleet.start_agent(1).unwrap();
     stage.fleet.wait_agent(1).unwrap();
@@ -268,7 +269,7 @@ fn node_that_was_revoked_is_cut_off_by_everybody_also_after_a_restart_and_nobody
     let again = stage.run(&["cert", "revoke", "edge-1/node-3"]).ok();
     assert!(again.contains("was revoked before"), "{again}");
 
-    // The list is on every disk: after a restart of all, the revoked one is refused as before.
+    // Every member has persisted the trust list: after all restart, the revoked node is still refused.
     stage.fleet.kill(None);
     for at in 0..3 {
         stage.fleet.kill(Some(at));
@@ -331,7 +332,7 @@ fn authority_hands_over_to_another_without_a_connection_or_a_replica_lost() {
         assert!(!folder.join(gone).exists(), "{gone} is still there");
     }
 
-    // Restarted processes and new ones know the successor alone.
+    // Restarted and newly joined members know only the new CA.
     stage.fleet.kill(None);
     stage.fleet.kill(Some(3));
     std::fs::remove_dir_all(&stage.fleet.agents()[3].state).unwrap();
@@ -342,7 +343,7 @@ fn authority_hands_over_to_another_without_a_connection_or_a_replica_lost() {
     stage.replicas_ready();
 }
 
-/// A machine's disk was copied, and both copies run: the later life counts, and everybody can see that there are two.
+/// A machine's disk is cloned and both machines run. The later process wins, and the conflict is visible.
 fn node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_visible() {
     // The later process is ready once the lease of the first has ended.
     let lease = ["--lease-ms", "5000"].map(OsString::from).to_vec();
@@ -387,10 +388,11 @@ fn node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_vi
         if here { Ok(()) } else { Err(format!("{node:#}")) }
     });
     assert_eq!(stage.list(&["get", "nodes"]).len(), 2);
-    // Somebody else could take it all.
+    // Cordon the other node, which could otherwise take all replicas.
     stage.run(&["cordon", "edge-1/node-1"]).ok();
     apply_both_kinds(&stage, "beta");
-    // Both have written on from where the disk was copied: nothing was promised by both, nor twice by anybody.
+    // Both journals have grown since the clone was made. No promise may be in both, and none may be made
+    // twice.
     let (books, found) = audit(&stage.folder().join("fleet")).unwrap();
     Trouble::unless_empty(found).unwrap();
     let (_, first) = books.ledgers.iter().find(|(node, _)| node.ends_with("node-2")).unwrap();
@@ -405,7 +407,7 @@ fn node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_vi
     process.wait().unwrap();
 }
 
-/// All but locks and sockets.
+/// Copies a folder, except for locks and sockets.
 fn copy_folder(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {

@@ -1,4 +1,5 @@
-//! Services that are no plain number of replicas: jobs, schedules, one replica for each place; affinity and host ports.
+//! Services other than a fixed number of replicas: jobs, schedules, and one replica per node or cluster. Also
+//! affinity and host ports.
 
 use std::path::Path;
 
@@ -25,7 +26,7 @@ fn job_stays_finished_and_frees_its_room_and_a_schedule_needs_no_hub() {
         let script = format!("echo done >> {}; echo said", file.display());
         scripts(name, &[("run", &script, json!({"podspec": {"restartPolicy": "OnFailure"}}))], &placement)
     };
-    // Each takes a whole node: the last three fit only where others have finished.
+    // Each replica takes a whole node, so the last three fit only after others have finished.
     let mut invoices = job("invoices", &sent, json!({"replicas": 6}));
     let cpu = format!("{}m", stage.list(&["get", "nodes"])[0]["free"]["cpu"]);
     invoices["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0]["resources"] =

@@ -1,7 +1,7 @@
-//! Applications as custom resources of a real Kubernetes API server: what it refuses, what a hub makes of the others, and
-//! that the fleet does not depend on it.
+//! Applications as custom resources of a real Kubernetes API server: schema validation, how a hub runs the
+//! accepted ones, and that the fleet keeps working without the API server.
 //!
-//! The programs of Kubernetes are built once, in some ten minutes (`codeco_console::kubernetes`).
+//! The Kubernetes binaries are built once, which takes about ten minutes (`codeco_console::kubernetes`).
 use std::path::Path;
 use std::sync::Arc;
 
@@ -75,7 +75,7 @@ fn applications_applied_with_kubectl_run_on_the_fleet_which_goes_on_without_the_
     let described = cluster.kubectl(&["describe", "codecoapp", "media-streaming"], "").unwrap();
     assert!(described.contains("AllReplicasReady") && described.contains("Decision:"), "{described}");
 
-    // What its parser refuses after the API server has let it through is told in the status.
+    // If the API server accepts a manifest but the hub's parser rejects it, the error appears in the status.
     let wrong = example("agv-control").replacen("name: agv-control", "name: wrong", 1);
     let wrong = wrong.replacen("serviceName: ", "serviceName: UPPER", 1);
     cluster.kubectl(&["apply", "-f", "-"], &wrong).unwrap();
@@ -100,7 +100,7 @@ fn applications_applied_with_kubectl_run_on_the_fleet_which_goes_on_without_the_
     }
 }
 
-/// Four copies that take a core each, and may run on when cut off.
+/// Four autonomous replicas of one core each.
 const WEB: &str = "
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
@@ -115,7 +115,7 @@ spec:
         resources: {requests: {cpu: 1, memory: 64Mi}}
   placement: {replicas: 4}
 ";
-/// Somebody else's, on a node of four cores.
+/// A foreign pod (one that CODECO does not manage) that takes most of a four-core node.
 const FOREIGN: &str = "
 apiVersion: v1
 kind: Pod
@@ -139,10 +139,10 @@ fn pods(cluster: &Cluster) -> Vec<(String, String, String)> {
     text.lines().filter_map(words).collect()
 }
 
-/// What each pod has used.
+/// The energy that the fake Kepler reports for each pod.
 const POD_MICROJOULES: u64 = 1_234_567;
 
-/// The Kepler of a node, which has counted the same for each of its pods.
+/// Starts a fake Kepler for a node, which reports the same energy for each of its pods.
 fn kepler(cluster: Arc<Cluster>, node: String) -> PlayedKepler {
     let say = move || {
         let mut text = "kepler_node_cpu_joules_total{path=\"\",zone=\"package\"} 1000\n".to_owned();
@@ -167,7 +167,7 @@ fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_a
     cluster.add_nodes(&[node(1), node(2), node(3)]).unwrap();
     cluster.kubectl(&["create", "-f", "-"], FOREIGN).unwrap();
     let kubeconfig = cluster.kubeconfig();
-    // Longer than an agent takes to start again.
+    // The lease outlasts an agent's restart.
     let shape = Shape { clusters: 1, ..SHAPE };
     let cluster = Arc::new(cluster);
     let keplers = [1, 2, 3].map(|node| kepler(Arc::clone(&cluster), format!("node-{node}")));
@@ -186,7 +186,7 @@ fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_a
     assert_eq!(running.len(), 4, "{running:?}");
     assert!(running.iter().all(|(.., node)| node != "node-1"), "there is half a core left: {running:?}");
 
-    // Kepler counts what each pod uses: the application's energy is their sum, to the microjoule.
+    // Kepler reports each pod's energy; the application's energy must be their exact sum.
     let energy = fleet.until("the energy of all pods", |fleet| {
         let apps = fleet.apps().map_err(|e| e.to_string())?;
         let used = &apps[0].energy.used;
@@ -202,14 +202,14 @@ fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_a
     });
     told.unwrap();
 
-    // An agent is killed and comes back: nothing is started or stopped.
+    // An agent is killed and restarted: no pod is started or stopped.
     fleet.local.kill(Some(1));
     fleet.local.start_agent(1).unwrap();
     fleet.local.wait_agent(1).unwrap();
     cluster.kubectl(&wait, "").unwrap();
     assert_eq!(pods(&cluster), running);
 
-    // Somebody deletes a pod: there is another one.
+    // A pod that a user deletes is replaced.
     cluster.kubectl(&["delete", "pod", &running[0].0], "").unwrap();
     let replaced = fleet.until("the pod is replaced", |_| {
         let now = pods(&cluster);

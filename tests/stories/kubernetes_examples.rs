@@ -1,8 +1,8 @@
-//! Applications of one Kubernetes cluster run as pods of others: our examples, each where it must be, and those that people
-//! have published for CODECO's own operator, as they are written.
+//! Applications of a management cluster run as pods in edge clusters. Our examples must be placed as they
+//! specify, and manifests published for CODECO's original operator must run unchanged.
 //!
-//! Each of the four clusters has a real API server. Nodes are played; beside them runs a real containerd for the guards,
-//! without which replicas that may run once only are refused.
+//! Each of the four clusters has a real API server. The nodes are simulated. A real containerd runs for the
+//! guards, because fenced replicas are refused without one.
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -18,12 +18,12 @@ pub(crate) const STORIES: &[Story] =
 
 const SHAPE: Shape = Shape { clusters: 3, nodes: 3, lease: Lease::Steady };
 
-/// Each service, and how cluster and node of its copies may begin.
+/// Each service, with the allowed prefixes of `CLUSTER/NODE` for its copies.
 type Places = &'static [(&'static str, &'static [&'static str])];
 const ANYWHERE: &[&str] = &["edge-"];
-/// The third cluster plays a cloud, in another region.
+/// The edge clusters. The third cluster stands in for a cloud in another region.
 const EDGE: &[&str] = &["edge-1/", "edge-2/"];
-/// Each example, its copies, and where they must be by what it says.
+/// Each example's name, its expected READY column, and the places that its manifest allows.
 const EXAMPLES: [(&str, &str, Places); 6] = [
     ("agv-control", "2/2", &[("vehicles", &["edge-2/node-2"]), ("controller", ANYWHERE)]),
     ("decentralised-grids", "14/14", &[("meter", EDGE), ("balancer", EDGE)]),
@@ -33,8 +33,9 @@ const EXAMPLES: [(&str, &str, Places); 6] = [
     ("vehicular-digital-twin", "2/2", &[("gateway", &["edge-1/node-1"]), ("twin", ANYWHERE)]),
 ];
 
-/// What others have published, in its shapes and with its oddities: empty classes, limits without requests, a delay of days,
-/// `appName` shared by several objects, and channels into services of another object, or of none.
+/// Manifests modelled on those that others have published, with their oddities: empty classes, limits without
+/// requests, a delay of days, an `appName` shared by several objects, and channels to services that are in
+/// another object or do not exist.
 const PUBLISHED: &str = r#"
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
@@ -164,7 +165,8 @@ impl Stage {
         serde_json::from_str(&text).unwrap()
     }
 
-    /// Service, cluster and node of each pod of an application, by the API servers of the clusters: if all are ready.
+    /// Service and `CLUSTER/NODE` of each pod of an application, from the edge API servers. Fails unless all
+    /// pods are ready.
     fn pods(&self, app: &str) -> Result<Vec<(String, String)>, String> {
         let selector = format!("app.kubernetes.io/name={app}");
         let mut all = Vec::new();
@@ -185,7 +187,8 @@ impl Stage {
         Ok(all)
     }
 
-    /// The object tells of its pods what their own clusters do.
+    /// Waits until the placements in the object's status match the pods in the edge clusters, and returns
+    /// them.
     fn check_told(&self, app: &str) -> Vec<(String, String)> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let place = |one: &Value| format!("{}/{}", text(&one["clusterName"]), text(&one["nodeName"]));

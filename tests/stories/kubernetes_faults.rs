@@ -1,9 +1,9 @@
-//! Two hundred pods are being placed on six played nodes by six agents, while something fails: each fault in turn, on the same
-//! cluster. Afterwards every replica has one pod that runs, nothing else is left, and the log of the API server shows that
-//! nothing that served was ended and no node was promised more than was known to be free.
+//! Faults while six agents place two hundred pods on six simulated nodes, one fault after the other on the
+//! same cluster. Afterwards every replica has one running pod and no other pods are left. The audit log must
+//! show that no ready pod was deleted, and that no node was given more than its known free capacity.
 //!
-//! The API server is away for a minute. Where it hangs, or etcd is away, twelve seconds are enough: longer than leases, and
-//! than the time-out of a request.
+//! The API server is down for a minute. A hanging API server or an etcd outage lasts twelve seconds, which is
+//! enough to exceed both the leases and the request timeout.
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -22,20 +22,21 @@ pub(crate) const STORIES: &[Story] = &[
 
 const NODES: u32 = 6;
 const REPLICAS: usize = 200;
-/// Of each node; of each replica; of each pod of others.
+/// CPU capacity of each node, and CPU request of each replica and each foreign pod.
 const CPU: MilliCpu = MilliCpu(6_000);
 const WANTED: MilliCpu = MilliCpu(100);
-/// What an agent is told takes less than this to come to its ledger, also here, in microseconds.
+/// Upper bound, in microseconds, on the time until a watch event reaches an agent's ledger, even on a test
+/// machine.
 const KNOWN_AFTER: u64 = 3_000_000;
-/// See above.
+/// Durations of the API server's outage and of the shorter faults; see the module documentation.
 const AWAY: Duration = Duration::from_secs(60);
 const SILENT: Duration = Duration::from_secs(12);
-/// Between two looks.
+/// Pause between two polls.
 const PAUSE: Duration = Duration::from_millis(250);
-/// For one answer.
+/// Timeout of one API request.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// One application. `word` is in its pods, so that a change is seen.
+/// The test application. Its pods carry `word` in their environment, so that a change is visible.
 fn crowd(word: &str) -> String {
     format!(
         "
@@ -57,7 +58,7 @@ spec:
     )
 }
 
-/// Somebody else's pods, which kube-scheduler binds.
+/// Foreign pods, which kube-scheduler binds.
 const FOREIGN: &str = "
 apiVersion: apps/v1
 kind: Deployment
@@ -97,7 +98,7 @@ impl Pod {
             node: spec.node_name.clone().unwrap_or_default(),
             replica: value("CODECO_INDEX").unwrap_or_default(),
             word: value("WORD").unwrap_or_default(),
-            // A pod that was refused keeps its conditions.
+            // Check the phase too: a rejected pod keeps its conditions.
             is_ready: runs && conditions.any(|one| one.type_ == "Ready" && one.status == "True"),
             is_ending: pod.metadata.deletion_timestamp.is_some(),
         }
@@ -109,12 +110,12 @@ struct Bed {
     api: Api<k8s_openapi::api::core::v1::Pod>,
     cluster: Cluster,
     fleet: Fleet,
-    /// What was read of the log before.
+    /// Number of audit log events that belong to earlier cases.
     read: usize,
 }
 
 impl Bed {
-    /// As the API server has them. Asked without kubectl, which would take the processor that all others need here.
+    /// Lists the pods from the API server directly; kubectl would take CPU time that the fleet needs.
     fn pods(&self) -> Result<Vec<Pod>, String> {
         let selector = ListParams::default().labels("app.kubernetes.io/name=crowd");
         let asked = async { tokio::time::timeout(ANSWER_MAX, self.api.list(&selector)).await };
@@ -122,13 +123,13 @@ impl Bed {
         list?.map_err(|error| error.to_string()).map(|list| list.items.iter().map(Pod::of).collect())
     }
 
-    /// The same for somebody who waits: there is no need to look all the time.
+    /// Like `pods`, but pauses first, for use in wait loops.
     fn look(&self) -> Result<Vec<Pod>, String> {
         std::thread::sleep(PAUSE);
         self.pods()
     }
 
-    /// Applies the application and waits until a part of it runs.
+    /// Applies the application and waits until some of its pods are ready.
     fn begin(&self) -> Vec<Pod> {
         self.cluster.kubectl(&["apply", "-f", "-"], &crowd("first")).unwrap();
         let some = self.fleet.until("some pods run", |_| {
@@ -138,7 +139,7 @@ impl Bed {
         some.unwrap()
     }
 
-    /// Waits until there is one pod for each replica, and no other.
+    /// Waits until each replica has exactly one ready pod, and there are no others.
     fn settle(&self, word: &str) -> Vec<Pod> {
         let look = |_: &Fleet| {
             let pods = self.look()?;
@@ -155,7 +156,7 @@ impl Bed {
         self.fleet.until("each replica has one pod", look).unwrap()
     }
 
-    /// Nothing that served has been touched.
+    /// Asserts that no pod that was ready has been deleted.
     fn check_kept(&self, before: &[Pod], after: &[Pod]) {
         let there: BTreeSet<&str> = after.iter().map(|pod| pod.uid.as_str()).collect();
         let gone: Vec<&Pod> = before.iter().filter(|pod| !there.contains(pod.uid.as_str())).collect();
@@ -167,7 +168,7 @@ impl Bed {
         assert!(served.is_empty(), "agents ended what served: {served:?}");
     }
 
-    /// What the fleet tells of a pod's replica, and of its nodes.
+    /// The fleet's events about a pod's replica and about nodes.
     fn events_of(&self, pod: &Pod) -> String {
         let events = self.fleet.codeco(&["get", "events"]).unwrap_or_else(|error| error.to_string());
         let replica = format!("one-{} ", pod.replica);
@@ -179,7 +180,7 @@ impl Bed {
         PodLog::read(&self.cluster.audit_log()).unwrap()
     }
 
-    /// Deletes the application: nothing of it is left.
+    /// Deletes the application. Asserts that no pod is left and that no node was overcommitted.
     fn end(&mut self) {
         self.cluster.kubectl(&["delete", "codecoapp", "crowd", "--timeout=120s"], "").unwrap();
         assert_eq!(self.pods().unwrap().len(), 0, "pods are left over");
@@ -210,8 +211,8 @@ impl Bed {
         std::thread::sleep(away);
         self.cluster.start_part(part).unwrap();
         self.cluster.wait_ready().unwrap();
-        // A kubelet tells what it runs until it is heard. kwok, which plays it, gives some pods up when it is refused: it looks
-        // at all of them again when it starts.
+        // A real kubelet retries status updates until they succeed, but kwok gives up on some pods after an
+        // error. Restart it, so that it processes all pods again.
         self.cluster.kill(Part::Kwok);
         self.cluster.start_part(Part::Kwok).unwrap();
     }
@@ -237,7 +238,7 @@ fn bed() -> (tempfile::TempDir, Bed) {
     (folder, Bed { runtime, api, cluster, fleet: fleet.unwrap(), read: 0 })
 }
 
-/// Runs one case and says how long it took.
+/// Runs one case and prints its duration.
 fn case(bed: &mut Bed, name: &str, run: impl FnOnce(&mut Bed)) {
     let began = Instant::now();
     run(bed);
@@ -262,7 +263,7 @@ fn processes_that_die_while_pods_are_placed_cost_none_of_them() {
             bed.fleet.local.wait_hub().unwrap();
         }),
         ("the API server is away", |bed| bed.restart_after(Part::ApiServer, AWAY)),
-        // Pods are made whose answers nobody hears.
+        // Pods get created, but the responses are lost.
         ("the API server hangs", |bed| {
             bed.cluster.hang(Part::ApiServer, true);
             std::thread::sleep(SILENT);
@@ -293,7 +294,7 @@ fn nodes_pods_and_wishes_that_change_while_pods_are_placed_lose_none_of_them() {
             if replicas.len() == REPLICAS { Ok(()) } else { Err(format!("{} replicas", replicas.len())) }
         });
         served_elsewhere.unwrap();
-        // Its kubelet is started again.
+        // Register the node again, as a restarted kubelet would.
         bed.cluster.add_nodes(&[node(2)]).unwrap();
         bed.settle("first");
         bed.end();

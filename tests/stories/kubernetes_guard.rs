@@ -1,5 +1,5 @@
-//! Pods that may run once only, on real nodes: a kubelet that goes on without its agent, containerd and runc, and the guard
-//! that ends them in time.
+//! Fenced pods on real nodes: a kubelet that keeps running without its agent, containerd and runc, and the
+//! guard that stops the pods before the lease expires.
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::process::{Child, Command, Stdio};
@@ -18,12 +18,12 @@ pub(crate) const STORIES: &[Story] =
         .needs(&CONTAINERS)];
 
 const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
-/// Longest wait for anything on a busy machine. Nothing is judged by it.
+/// Timeout of every wait, sized for a busy machine. It is not an assertion on timing.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// Pause between two looks at all processes: guard and kubelet need the processor to be in time.
+/// Pause between two process scans, so that guard and kubelet get enough CPU to act in time.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// One copy at most, on a node of this name if one is given.
+/// A manifest with one fenced replica, pinned to `node` if given.
 fn once(app: &str, node: Option<&str>) -> String {
     let selector = node.map(|node| format!("nodeSelector: {{kubernetes.io/hostname: {node}}}"));
     format!(
@@ -49,7 +49,7 @@ spec:
     )
 }
 
-/// A variable of a process.
+/// Reads an environment variable of a process.
 fn variable(pid: i32, name: &str) -> Option<String> {
     let environ = std::fs::read(format!("/proc/{pid}/environ")).ok()?;
     let mut entries = environ.split(|byte| *byte == 0);
@@ -57,7 +57,7 @@ fn variable(pid: i32, name: &str) -> Option<String> {
     Some(String::from_utf8_lossy(found).into_owned())
 }
 
-/// A process of an application: its copy's fencing token, and its number.
+/// Fencing token and process id of each process of an application.
 fn processes(app: &str) -> BTreeSet<(String, i32)> {
     let of = |pid: i32| (variable(pid, ENV_APP)? == app).then_some((variable(pid, ENV_FENCING_TOKEN)?, pid));
     let pids = std::fs::read_dir("/proc").unwrap().flatten();
@@ -68,8 +68,8 @@ fn tokens(app: &str) -> BTreeSet<String> {
     processes(app).into_iter().map(|(token, _)| token).collect()
 }
 
-/// Containers of an application that run, by their mount namespace: a run that is started again keeps its token. The number of a
-/// namespace that is gone is given to another one.
+/// The running containers of an application, identified by mount namespace because a restarted container
+/// keeps its token. Namespace ids are reused.
 fn containers(app: &str) -> BTreeSet<std::path::PathBuf> {
     let space = |(_, pid): (String, i32)| std::fs::read_link(format!("/proc/{pid}/ns/mnt")).ok();
     processes(app).into_iter().filter_map(space).collect()
@@ -83,7 +83,7 @@ struct Stage {
 }
 
 impl Stage {
-    /// The first node is only played, and has no guard; the others are real.
+    /// Starts a cluster whose first node is simulated and has no guard; the other two are real.
     fn set() -> Self {
         let tools = kubernetes();
         let folder = codeco_tests::folder("codeco-guard-").unwrap();
@@ -93,7 +93,7 @@ impl Stage {
         cluster
             .add_nodes(&[PlayedNode { name, labels: vec![], cpu: "4".into(), memory: "8Gi".into() }])
             .unwrap();
-        // It would play the kubelets of real nodes as well.
+        // Stop kwok, which would otherwise simulate the kubelets of the real nodes too.
         cluster.kill(Part::Kwok);
         let real = |name| RealNode::start(&tools, &cluster, folder.path(), name).unwrap();
         let nodes = [real("node-2"), real("node-3")];
@@ -116,7 +116,7 @@ impl Stage {
         self.fleet.codeco(&["apply", "-f", &file]).unwrap();
     }
 
-    /// Waits for the only copy; its token, and the agent that runs it.
+    /// Waits for the single copy. Returns its token and the index of its agent.
     fn copy(&self, app: &str) -> (String, usize) {
         let found = self.fleet.until("one copy runs, and its agent knows", |fleet| {
             let running = tokens(app);
@@ -136,7 +136,8 @@ impl Stage {
         (token, agents.iter().position(|agent| node.ends_with(&agent.name)).unwrap())
     }
 
-    /// Looks until another copy runs: never two at once. Returns when the first one had ended.
+    /// Polls until another copy runs, asserting that two never run at once. Returns the time until the first
+    /// copy ended.
     fn watch_move(&self, app: &str, first: &str, since: Instant) -> Duration {
         let mut ended = None;
         loop {
@@ -166,7 +167,7 @@ impl Stage {
         Pid::from_raw(i32::try_from(pid).unwrap())
     }
 
-    /// A second guard, as in a container of its own.
+    /// Starts a standby guard, as a separate container would.
     fn standby(&self, at: usize) -> Standby {
         let agent = &self.fleet.local.agents()[at];
         let mut arguments: Vec<OsString> = ["guard", "--standby", "--state"].map(Into::into).into();
@@ -188,7 +189,7 @@ impl Drop for Standby {
 fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() {
     let mut stage = Stage::set();
     let lease = stage.fleet.lease();
-    // Without a guard: refused, with the reason, before anything is tried.
+    // A node without a guard is rejected with a reason, before any pod is created.
     stage.apply("unguarded", &once("unguarded", Some("node-1")));
     let told = stage.fleet.until("the reason is told", |fleet| {
         let told = fleet.codeco(&["explain", "app/unguarded"]).map_err(|e| e.to_string())?;
@@ -197,7 +198,8 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
     println!("{}", told.unwrap());
     assert_eq!(stage.cluster.kubectl(&["get", "pods", "-o", "name"], "").unwrap(), "");
 
-    // Somebody empties a node by force: the API server forgets its pods at once, while the kubelet gives them time to end.
+    // A user force-deletes the pod: the API server forgets it at once, while the kubelet still grants the
+    // grace period.
     let patient = once("patient", None).replace("PeriodSeconds: 1", "PeriodSeconds: 8");
     stage.apply("patient", &patient);
     let (_, at) = stage.copy("patient");
@@ -226,7 +228,7 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
     stage.cluster.kubectl(&["uncordon", &node], "").unwrap();
     stage.fleet.codeco(&["delete", "app/patient"]).unwrap();
 
-    // What a container leaves as its last words is told to the next copy.
+    // The checkpoint that a container writes when it stops is passed to the next copy.
     let leaves = r#"trap "printf seven > $CODECO_CHECKPOINT_FILE; exit 0" TERM; sleep 1000000 & wait"#;
     stage.apply("heir", &once("heir", None).replace("sleep 1000000 & wait", leaves));
     let (first, at) = stage.copy("heir");
@@ -241,7 +243,7 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
     stage.fleet.codeco(&["uncordon", &node]).unwrap();
     stage.fleet.codeco(&["delete", "app/heir"]).unwrap();
 
-    // The agent is cut off: it executes nothing any more, while the kubelet goes on.
+    // The agent is stopped with SIGSTOP, while the kubelet keeps running.
     stage.apply("once", &once("once", None));
     let (first, at) = stage.copy("once");
     let cut = Instant::now();
@@ -251,7 +253,7 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
     assert!(ended < lease);
     kill_process(stage.agent(at), Signal::CONT).unwrap();
 
-    // The agent is dead, and so is the container runtime.
+    // The agent is killed while the container runtime hangs.
     let (second, other) = stage.copy("once");
     assert_ne!(other, at);
     stage
@@ -272,7 +274,7 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
     stage.fleet.local.start_agent(other).unwrap();
     stage.fleet.local.wait_agent(other).unwrap();
 
-    // A guard that dies is replaced by its agent, and touches nothing.
+    // The agent replaces a guard that dies, without disturbing the workload.
     let (third, at) = stage.copy("once");
     let before = processes("once");
     let guard = stage.guard_of(at).unwrap();
@@ -284,7 +286,7 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
         })
         .unwrap();
 
-    // Agent and guard die together: the one that stood by knows the lease, and keeps it.
+    // Agent and guard die together: the standby guard knows the lease and enforces it.
     let _standby = stage.standby(at);
     let cut = Instant::now();
     kill_process(stage.guard_of(at).unwrap(), Signal::KILL).unwrap();
@@ -296,11 +298,11 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
     stage.fleet.local.start_agent(at).unwrap();
     stage.fleet.local.wait_agent(at).unwrap();
 
-    // A container that ends is started again, in another pod.
+    // A container that exits is restarted in a new pod.
     let (fourth, at) = stage.copy("once");
     let before = processes("once");
     for (_, pid) in &before {
-        // The second may have ended with the first.
+        // The second process may have exited with the first.
         let _ = kill_process(Pid::from_raw(*pid).unwrap(), Signal::KILL);
     }
     stage
@@ -316,7 +318,7 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
         })
         .unwrap();
 
-    // Everything fails an instant later: the guard cannot have been told of these processes yet.
+    // Agent and runtime fail right after the restart, before the guard can have learned of the new processes.
     let cut = Instant::now();
     stage.nodes[at - 1].containers().freeze(true);
     stage.fleet.local.kill(Some(at));

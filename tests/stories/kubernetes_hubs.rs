@@ -1,4 +1,5 @@
-//! Two hubs that serve the applications of one Kubernetes cluster: one takes what is new, and the other goes on when it dies.
+//! Two hubs serve the applications of one Kubernetes cluster: one handles new applications, and the other
+//! takes over when it dies.
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::SocketAddr;
@@ -17,7 +18,7 @@ pub(crate) const STORIES: &[Story] =
 
 const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
 
-/// Copies of an application that may run on when cut off.
+/// A manifest with autonomous replicas.
 fn app(name: &str, replicas: u32) -> String {
     format!(
         "
@@ -38,7 +39,7 @@ spec:
     )
 }
 
-/// A second hub of the fleet, with an own state and the same authority.
+/// A second hub of the fleet, with its own state and the same CA.
 struct Second {
     child: Child,
     udp: SocketAddr,
@@ -71,7 +72,7 @@ impl Second {
 
 impl Drop for Second {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -82,7 +83,7 @@ fn ready(cluster: &Cluster, name: &str) {
     cluster.kubectl(&["wait", "--for=condition=Ready", &name, "--timeout=90s"], "").unwrap();
 }
 
-/// Who holds the Lease, and how often it has changed hands.
+/// The holder of the Lease and its number of transitions.
 fn lease(cluster: &Cluster) -> (String, String) {
     let template = "jsonpath={.spec.holderIdentity} {.spec.leaseTransitions}";
     let text = cluster.kubectl(&["get", "lease", "codeco-hub", "-o", template], "").unwrap();
@@ -123,7 +124,7 @@ fn second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice() 
     assert!(holder != first && transitions == "1", "{holder} {transitions}");
     assert_eq!(tokens(&fleet, "web"), before, "what the dead hub had applied runs on");
 
-    // Only its home can change an application: its object says for whom the change waits.
+    // Only its home can change an application; the object's status names the home that the change waits for.
     cluster.kubectl(&["apply", "-f", "-"], &app("web", 2)).unwrap();
     let wait = ["wait", "--for=condition=Accepted=false", "codecoapp/web", "--timeout=60s"];
     cluster.kubectl(&wait, "").unwrap();
@@ -131,7 +132,7 @@ fn second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice() 
         cluster.kubectl(&["get", "codecoapp", "web", "-o", "jsonpath={.status.errorMsg}"], "").unwrap();
     assert!(message.contains(&first) && message.contains("not heard"), "{message}");
 
-    // It is back: its applications are its own again, new ones are the other's.
+    // The first hub returns: it handles its own applications again, while the second keeps handling new ones.
     fleet.local.start_hub().unwrap();
     fleet.local.wait_hub().unwrap();
     cluster.kubectl(&["wait", "--for=condition=Accepted", "codecoapp/web", "--timeout=60s"], "").unwrap();
@@ -145,7 +146,7 @@ fn second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice() 
     names.sort();
     assert_eq!(names, ["next", "web"], "none is there twice");
 
-    // One that stops in order gives the Lease back.
+    // A hub that shuts down cleanly releases the Lease.
     let mut second = second;
     let pid = Pid::from_raw(i32::try_from(second.child.id()).unwrap()).unwrap();
     kill_process(pid, Signal::TERM).unwrap();

@@ -1,5 +1,6 @@
-//! Pods that are not replicas of ours, on a real API server: those that ask for us get nodes by all of Kubernetes' rules,
-//! and kube-scheduler beside us agrees on what is possible.
+//! Scheduling of foreign pods (pods that are not CODECO replicas) on a real API server. Pods that name our
+//! scheduler are placed by all of Kubernetes' rules, and kube-scheduler agrees with us on which pods are
+//! feasible.
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -25,11 +26,11 @@ pub(crate) const STORIES: &[Story] = &[
         .needs(&KUBERNETES),
 ];
 
-/// Pods about which both schedulers are asked.
+/// Number of random pods that both schedulers evaluate.
 const SPECS: u64 = 200;
 const SEED: u64 = 1;
 
-/// Twelve nodes of three zones, of different size; some are cordoned, tainted, or without a zone.
+/// Twelve nodes of different sizes in three zones; one has no zone. The story cordons or taints some.
 fn nodes() -> Vec<PlayedNode> {
     let node = |at: u32| {
         let mut labels =
@@ -68,7 +69,7 @@ fn schedule(cluster: &Cluster, authority: Authority) -> Running {
     Running { runtime, client, report: told, _stop: stop }
 }
 
-/// A pod that asks for one or two things out of everything that decides about its node.
+/// A random pod with up to two scheduling constraints.
 fn any_pod(at: u64, random: &mut fastrand::Rng) -> Value {
     let app = ["web", "db", "cache"][random.usize(..3)];
     let mut pod = json!({
@@ -176,11 +177,11 @@ fn kube_scheduler_and_we_agree_on_what_is_possible_and_why_not() {
     assert!(placed > SPECS / 4 && report.refused_by_both > SPECS / 8, "too easy, or too hard: {report:#?}");
     let dissent = (report.refused_by_us, report.refused_by_them, report.other_reasons);
     assert_eq!(dissent, (0, 0, 0), "{report:#?}");
-    // Those that were refused first and found room later are counted twice.
+    // Pods that were first rejected and later placed count twice.
     assert!(placed + report.refused_by_both >= SPECS, "{report:#?}");
 }
 
-/// What people apply, with one line more: `schedulerName`.
+/// Ordinary workloads, with `schedulerName` as the only addition.
 const WORK: &str = r#"
 apiVersion: apps/v1
 kind: Deployment
@@ -233,7 +234,7 @@ provisioner: kubernetes.io/no-provisioner
 volumeBindingMode: WaitForFirstConsumer
 "#;
 
-/// A disk that only one node reaches.
+/// A local volume on one node.
 fn disk(node: &str) -> String {
     format!(
         "
@@ -253,7 +254,8 @@ spec:
     )
 }
 
-/// Applies a pod and its priority class: the API server refuses the pod until its own cache has heard of the class.
+/// Applies a pod and its priority class, with retries: the API server rejects the pod until its cache has the
+/// class.
 fn apply_with_class(cluster: &Cluster, text: &str) {
     until("the class to be known", || {
         cluster.kubectl(&["apply", "-f", "-"], text).map_err(|error| error.to_string())
@@ -261,7 +263,7 @@ fn apply_with_class(cluster: &Cluster, text: &str) {
     .unwrap();
 }
 
-/// One pod that is more important than others.
+/// A high-priority pod and its priority class.
 const URGENT: &str = "
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
@@ -334,13 +336,13 @@ fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_
     let said = cluster.kubectl(&["get", "pod", "big", "-o", "jsonpath={.status.conditions[0].message}"], "");
     assert!(said.unwrap().starts_with("0/4 nodes are available: 4 Insufficient cpu."));
 
-    // No node is empty: it takes the place of others.
+    // No node is empty, so the urgent pod must preempt others.
     apply_with_class(&cluster, URGENT);
     wait(&["wait", "--for=condition=Ready", "pod/urgent"]);
     assert!(events("Preempted").unwrap().contains("Preempted by pod default/urgent"));
 }
 
-/// Three copies for kube-scheduler, and two for us.
+/// Two Deployments: three replicas for kube-scheduler, and two for our scheduler.
 fn crowds() -> String {
     let crowd = |name: &str, scheduler: &str, replicas: u32| {
         format!(
@@ -362,7 +364,7 @@ spec:
     crowd("theirs", "default-scheduler", 3) + &crowd("ours", "codeco", 2)
 }
 
-/// What was written by agents and hubs: verb and resource.
+/// Verb and resource of all write requests by agents and hubs.
 fn written(cluster: &Cluster) -> BTreeSet<(String, String)> {
     let log = std::fs::read_to_string(cluster.audit_log()).unwrap();
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -379,12 +381,12 @@ fn written(cluster: &Cluster) -> BTreeSet<(String, String)> {
 fn cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_says() {
     let (_folder, mut cluster) = cluster();
     cluster.start_part(Part::Scheduler).unwrap();
-    // With three and four cores.
+    // These nodes have three and four cores.
     cluster.add_nodes(&nodes()[1..3]).unwrap();
     let kubeconfig = cluster.kubeconfig();
     let shape = Shape { clusters: 1, nodes: 2, lease: Lease::Ends };
     let fleet = Fleet::start_placed(shape, false, |local| local.run_pods("edge-1", &kubeconfig)).unwrap();
-    // What is placed before it looks does not count.
+    // Pods placed before the observer starts are not counted, so wait for it.
     fleet
         .until("the observer looks", |fleet| {
             let said = fleet.codeco(&["report", "shadow"]).map_err(|e| e.to_string())?;
@@ -430,7 +432,7 @@ fn cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_say
     apply_with_class(&cluster, &urgent);
     wait(&["wait", "--for=jsonpath={.status.conditions[0].reason}=Unschedulable", "pod/urgent"]);
 
-    // kube-scheduler does not keep free what we make room on, and would put its own back.
+    // Delete kube-scheduler's pods first: it would put them back into the room that our preemption frees.
     cluster.kubectl(&["delete", "deployment/theirs", "--cascade=foreground"], "").unwrap();
     allow("move").unwrap();
     wait(&["wait", "--for=condition=Ready", "pod/urgent"]);

@@ -1,8 +1,9 @@
-//! The learner on a live fleet: trained on the hub in earnest, judged in shadow, promoted, its effect on a decision explained,
-//! kept while the hub is away, rolled back when it is fed nonsense; and with learning off, the heuristic's decisions.
+//! The forecast model on a live fleet. It is really trained on the hub, evaluated in shadow mode and
+//! promoted. Its effect on a decision is explained, it is kept while the hub is down, and it is rolled back
+//! when the load turns to noise. With learning off, decisions equal the heuristic's.
 //!
-//! Steps of load last 240 ms instead of five minutes, and the nodes' loads are replayed from files, so that a day's worth of
-//! learning passes in a minute.
+//! Load steps last 240 ms instead of five minutes, and the nodes' loads are replayed from files, so that a
+//! day of learning takes a minute.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -17,7 +18,7 @@ pub(crate) const STORIES: &[Story] =
 
 const STEP_MS: &str = "240";
 
-/// Periods of sixteen steps with a little noise: processor around `middle`, memory around a third.
+/// A noisy wave with a period of sixteen steps: CPU around `middle`, memory around a third.
 fn wave(middle: f64, reach: f64) -> String {
     let mut rng = fastrand::Rng::with_seed(9);
     let mut line = |step: u32| {
@@ -28,7 +29,7 @@ fn wave(middle: f64, reach: f64) -> String {
     (0..16 * 31).map(&mut line).collect()
 }
 
-/// What nobody can forecast, in 509 lines (a prime, so that no period fits).
+/// Unpredictable load, in 509 lines (a prime, so that no period fits).
 fn noise() -> String {
     let mut rng = fastrand::Rng::with_seed(5);
     (0..509).map(|_| format!("{:.3} {:.3}\n", rng.f64(), rng.f64())).collect()
@@ -37,14 +38,14 @@ fn noise() -> String {
 fn write_loads(folder: &Path, load: impl Fn(u32) -> String) {
     std::fs::create_dir_all(folder).unwrap();
     for node in 1..=3 {
-        // Renamed into place: a node that reads now sees all of the old one or all of the new one.
+        // Rename into place, so that a node never reads a partial file.
         let (draft, file) = (folder.join("draft"), folder.join(format!("node-{node}")));
         std::fs::write(&draft, load(node)).unwrap();
         std::fs::rename(&draft, &file).unwrap();
     }
 }
 
-/// Node 1 is busy in waves, the others are not.
+/// Node 1 has waves of high load; the other nodes stay lightly loaded.
 fn waves(node: u32) -> String {
     if node == 1 { wave(0.6, 0.38) } else { wave(0.3, 0.15) }
 }
@@ -89,7 +90,7 @@ fn wait_for_gate(stage: &Stage, state: &str) -> Value {
     })
 }
 
-/// Applies, waits until it runs, and returns the lead's decision.
+/// Applies an application, waits until it runs, and returns the lead's decision.
 fn decided(stage: &Stage, name: &str) -> Value {
     stage.run_with(&["apply", "-f", "-"], &app(name)).ok();
     stage.replicas_ready();
@@ -112,7 +113,7 @@ fn advice(candidate: &Value) -> Option<&Value> {
     candidate["parts"].as_array()?.iter().find(|part| part["name"] == "advice")
 }
 
-/// What the heuristic alone makes of the candidates: names with parts and totals, to the last digit.
+/// The candidates' names with their exact scores and totals. Asserts that no advice contributed.
 fn heuristic(decision: &Value) -> Vec<(String, String)> {
     let candidates = decision["candidates"].as_array().unwrap();
     assert!(candidates.iter().all(|candidate| advice(candidate).is_none()), "{decision:#}");
@@ -129,7 +130,7 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     write_loads(&loads, waves);
     let mut stage = fleet(&loads, "on");
 
-    // Before anything is learned, and with learning off, decisions are the same to the last digit.
+    // Decisions before the first model are exactly the same as with learning off.
     let early = decided(&stage, "probe");
     assert!(early["model"].as_str().unwrap().contains("no model yet"), "{early:#}");
     remove(&stage, "probe");
@@ -143,7 +144,7 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
         assert_eq!(off.list(&["get", "models"]).len(), 1, "no learner either");
     }
 
-    // Trained, judged, promoted.
+    // The model is trained, evaluated in shadow mode, and promoted.
     stage.event("hub", "ModelPublished", "load-forecast/1", 1);
     let shadow = wait_for_gate(&stage, "Shadow");
     println!("in shadow: {shadow}");
@@ -165,12 +166,12 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     println!("{table}");
     assert!(table.contains("edge-1") && table.contains("Learner"), "{table}");
 
-    // Its effect: the heuristic would take node 1, which will be overloaded.
+    // The model changes a decision: the heuristic alone would choose node 1, which is about to be overloaded.
     let advised = until("a decision while the gate is open", || {
         wait_for_gate(&stage, "Active");
         let decision = decided(&stage, "advised");
-        // On a machine that is too busy to measure in time a gate may close for a moment, and a node be without forecast,
-        // with good reason.
+        // Retry, because on a machine too busy to sample in time the gate may rightly close for a moment, or
+        // a node may lack a forecast.
         let has_forecast =
             |of: &Value| advice(of).is_some_and(|part| !part["note"].to_string().contains("no forecast"));
         let all = decision["candidates"].as_array().unwrap().iter().all(has_forecast);
@@ -199,12 +200,13 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
         "{told}"
     );
 
-    // Without the hub, a node's death is decided with the last model.
+    // Without the hub, a dead node's replica is placed again using the last model.
     let node = advised["chosen"].as_str().unwrap().rsplit('/').next().unwrap().to_owned();
     stage.fleet.kill(None);
     let at = stage.fleet.agents().iter().position(|agent| agent.name == node).unwrap();
     stage.fleet.kill(Some(at));
-    // Whoever leads now writes it down; if it was the lead that died, another one was elected, with the model it has kept.
+    // The current lead logs the decision. If the dead node was the lead, its successor uses its own stored
+    // model.
     let books: Vec<_> = stage.fleet.agents().iter().map(|a| a.state.join("decisions.jsonl")).collect();
     let before = advised["at"].as_u64().unwrap();
     let alone = until("a decision without hub", || {
@@ -230,7 +232,7 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     stage.nodes_ready();
     assert!(gate(&stage)["version"].as_u64() >= Some(1));
 
-    // Loads that nobody can forecast: rolled back, and decisions are the heuristic's again.
+    // With unpredictable load the model is rolled back, and the heuristic decides alone again.
     wait_for_gate(&stage, "Active");
     let before = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis();
     write_loads(&loads, |_| noise());
@@ -244,7 +246,8 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     });
     println!("rolled back: {}", back["message"]);
     remove(&stage, "advised");
-    // Another model may have been promoted since: what the record says and what was scored agree in either case.
+    // Another model may have been promoted since. Either way, the decision's model state must match its
+    // scores.
     let last = decided(&stage, "probe");
     let advised = last["candidates"].as_array().unwrap().iter().filter_map(advice).count();
     let active = last["model"].as_str().unwrap().ends_with(", active");

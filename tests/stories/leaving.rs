@@ -1,5 +1,6 @@
-//! A node that is stopped is known to be gone at once, and stays a member: it may come back, as after an upgrade. One
-//! that leaves by an operator's word is a member no more, and nobody waits to miss it.
+//! Leaving a cluster. A node that is stopped is known to be gone at once but stays a member, so it can
+//! return, as after an upgrade. A node that leaves on an operator's command is removed at once, without a
+//! failure timeout.
 
 use codeco_protocol::api::{ClusterView, EventView};
 use codeco_tests::{Fleet, Lease, Shape, Watch, app, never, until};
@@ -15,7 +16,7 @@ fn nodes(fleet: &Fleet) -> Vec<String> {
     fleet.nodes().unwrap().iter().map(|node| node.name.to_string()).collect()
 }
 
-/// What members tell of node-3 under a reason.
+/// Messages of the events about node-3 with the given reason.
 fn told(fleet: &Fleet, reason: &str) -> Vec<String> {
     let events: Vec<EventView> = fleet.get("events").unwrap();
     let of_it = |event: &&EventView| event.reason == reason && event.object.name.ends_with("node-3");
@@ -30,7 +31,8 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
     fleet.settle(&wanted).unwrap();
     let watch = Watch::start(fleet.state());
 
-    // As for an upgrade: it says good-bye, nobody has to miss it, and it is waited for.
+    // Stop the agent as for an upgrade: it announces its departure, is never declared dead, and stays a
+    // member.
     let pid = fleet.local.agents()[LAST].pid().unwrap();
     kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::TERM).unwrap();
     wait_for_its_end(&mut fleet);
@@ -50,7 +52,7 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
     fleet.settle(&wanted).unwrap();
     assert_eq!(told(&fleet, "NodeForgotten"), Vec::<String>::new());
 
-    // For good: only once it has nothing left and is given nothing more.
+    // Leaving permanently is allowed only after the node is drained.
     let refused = fleet.codeco(&["node", "leave", "edge-1/node-3"]).unwrap_err().to_string();
     assert!(
         refused.contains("[node-not-left]") && refused.contains("codeco drain edge-1/node-3"),
@@ -67,7 +69,7 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
         told(&fleet, "MemberChanged").into_iter().filter(|said| said.starts_with("is dead")).collect();
     assert_eq!(dead, Vec::<String>::new(), "who says good-bye is never missed");
     fleet.settle(&wanted).unwrap();
-    // Two of three voters are left, if not only the lead: without it the cluster would have no lead for ever.
+    // At most two voters are left, so the lead may not leave: the cluster could never elect another.
     let clusters: Vec<ClusterView> = fleet.get("clusters").unwrap();
     let lead = format!("edge-1/{}", clusters[0].lead.as_ref().unwrap());
     let refused = fleet.codeco(&["node", "leave", &lead]).unwrap_err().to_string();
@@ -77,7 +79,7 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
     never("two copies of what may run once", &watched.doubles);
 }
 
-/// Waits until the last agent has ended by itself, and well.
+/// Waits until the last agent has exited by itself, with success.
 fn wait_for_its_end(fleet: &mut Fleet) {
     until("the agent has ended by itself", || {
         let died = fleet.local.reap();

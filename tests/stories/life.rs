@@ -1,5 +1,5 @@
-//! An application from its first `apply` to its second: waiting, a version that never serves, scaling, a node that lacks a
-//! secret, and what an operator sees meanwhile.
+//! An application's life after its first `apply`: waiting, a version that never becomes ready, scaling, a
+//! node that lacks a secret, and the status that an operator sees meanwhile.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! What people look with, against a fleet of real processes: links measured and estimated, a member that dies, a port
-//! that UDP does not reach, nodes by what their hosts are.
+//! Diagnostic commands against a fleet of real processes: measured and estimated links, a dead member, a
+//! blocked UDP port, and selecting nodes by host facts.
 
 use crate::stage::{Stage, until};
 use codeco_console::local::RuntimeKind;
@@ -110,7 +110,7 @@ fn delay_shows_where_it_was_injected(stage: &Stage) {
         let links = links(stage, &[]);
         let seen = |from, to| rtt(&links, from, to) > 60_000;
         let both = seen("edge-1/node-1", "edge-1/node-2") && seen("edge-1/node-2", "edge-1/node-1");
-        // Nobody else is late.
+        // Other links are not delayed.
         if both && !seen(other.0, other.1) { Ok(()) } else { Err(format!("{links:#?}")) }
     });
     stage.run(&["fault", "heal", "edge-1/node-1"]).ok();
@@ -122,7 +122,7 @@ fn delay_shows_where_it_was_injected(stage: &Stage) {
 }
 
 fn blocked_port_is_found(stage: &Stage) {
-    // Nothing comes in at the hub's UDP port; its API goes on answering.
+    // Block incoming UDP at the hub; its API keeps answering.
     stage.run(&["fault", "partition", "hub", "--only", "inbound", "--for", "10m"]).ok();
     let hub = format!("hub {}", stage.udp("hub"));
     let said = until("doctor to find the blocked port", || {

@@ -1,8 +1,8 @@
-//! Machines fail in other ways than by dying: one is paused, its network goes, its disk is lost. What needs a lease ends
-//! with it, what may run alone runs on, nobody else is touched, and whoever comes back takes part again. Judged by
-//! programs: the process table all the time, and the journals of all members at the end.
+//! Machine faults other than a crash: a pause, a network outage, a lost disk. Fenced replicas stop with the
+//! lease, autonomous ones keep running, other nodes are not disturbed, and the returning node takes part
+//! again. The process table is checked continuously, and all journals at the end.
 //!
-//! The other two faults of disks and clocks, a copied disk and a clock that starts in 1970, are in `identity.rs`.
+//! Two more faults, a cloned disk and a clock that starts in 1970, are in `identity.rs`.
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs;
@@ -30,7 +30,7 @@ pub(crate) const STORIES: &[Story] = &[
 const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
 /// Replicas of each kind.
 const EACH: u32 = 6;
-/// How long a machine is paused: many leases.
+/// Duration of a pause: many leases long.
 const PAUSE: Duration = Duration::from_secs(30);
 
 fn wanted() -> Vec<(String, u32)> {
@@ -45,20 +45,21 @@ fn is_fenced(process: &WorkloadProcess) -> bool {
     process.replica.contains(FENCED)
 }
 
-/// A fleet at rest, and the node of it that something is about to happen to: not the lead, and with work of both kinds.
+/// A settled fleet and the node to be faulted, which is not the lead and runs both fenced and autonomous
+/// replicas.
 struct Scene {
     fleet: Fleet,
     watch: Watch,
     books: Books,
     at: usize,
     name: String,
-    /// What runs there, and everywhere else.
+    /// The workload processes on that node, and on all others.
     here: Vec<WorkloadProcess>,
     elsewhere: Vec<WorkloadProcess>,
 }
 
 impl Scene {
-    /// Whichever node will do, or the one named.
+    /// Applies the application and picks the node `which`, or any suitable node.
     fn new(fleet: Fleet, which: Option<usize>) -> Self {
         let lead = fleet
             .until("three voters and a lead", |fleet| {
@@ -116,7 +117,7 @@ impl Scene {
         guards
     }
 
-    /// Waits until nothing that needs a lease runs on the node any more.
+    /// Waits until no fenced replica runs on the node.
     fn fenced_have_ended(&self) {
         let ended = || {
             let left: Vec<_> = self.of_kind(true).filter(|process| is_alive(process)).collect();
@@ -125,14 +126,14 @@ impl Scene {
         until("what needs a lease has ended with it", ended).unwrap();
     }
 
-    /// What may run alone is the very process it was.
+    /// Asserts that the node's autonomous replicas still have their original processes.
     fn free_run_on(&self) {
         for process in self.of_kind(false) {
             assert!(is_alive(process), "{process:?} of {} was ended", self.name);
         }
     }
 
-    /// Waits until all that the node ran is ready elsewhere; returns the processes by replica.
+    /// Waits until all the node's replicas are ready elsewhere. Returns the processes by replica.
     fn replaced(&self) -> BTreeMap<String, WorkloadProcess> {
         let look = |fleet: &Fleet| {
             let rows = fleet.replicas().map_err(|e| e.to_string())?;
@@ -152,7 +153,7 @@ impl Scene {
         all.into_iter().map(|process| (process.replica.clone(), process)).collect()
     }
 
-    /// Nobody else was touched.
+    /// Asserts that the processes on the other nodes are still alive.
     fn others_run_on(&self) {
         for process in &self.elsewhere {
             assert!(
@@ -164,7 +165,7 @@ impl Scene {
         }
     }
 
-    /// Waits until the node is as good as any, each replica runs once, and all books balance.
+    /// Waits until the node is ready again, each replica runs once, and the journals match the processes.
     fn well_again(&self) -> Books {
         let ready = |fleet: &Fleet| {
             let nodes = fleet.nodes().map_err(|e| e.to_string())?;
@@ -177,7 +178,7 @@ impl Scene {
         self.fleet.until("the node is ready again", ready).unwrap();
         let books = self.fleet.settle(&wanted()).unwrap();
         self.others_run_on();
-        // It takes work as before, and whatever is taken from it ends there.
+        // The fleet must accept new work as before, and leave no stray process on the node.
         let file = self.fleet.write_manifest("beta", &app("beta", 3, 3)).unwrap();
         self.fleet.codeco(&["apply", "-f", &file]).unwrap();
         let with_beta = [wanted(), vec![("beta".to_owned(), 6)]].concat();
@@ -185,8 +186,7 @@ impl Scene {
         books
     }
 
-    /// The last word of the programs that have watched. Whatever was written before must still be there, but for the
-    /// journals of `lost`.
+    /// Runs the final checks. All earlier journal records must still exist, except those of the node `lost`.
     fn end(mut self, lost: Option<&str>) {
         let (books, found) = audit(self.fleet.state()).unwrap();
         Trouble::unless_empty(found).unwrap();
@@ -201,7 +201,7 @@ impl Scene {
     }
 }
 
-/// Waits until the pause has lasted as long as it should.
+/// Sleeps for the rest of `PAUSE`.
 fn rest_of_the_pause(began: Instant) {
     std::thread::sleep(PAUSE.saturating_sub(began.elapsed()));
 }
@@ -222,8 +222,8 @@ fn agent_paused_for_many_leases_its_guard_ends_what_needs_one_and_it_takes_part_
     scene.end(None);
 }
 
-/// A machine that is paused with all that is on it can end nothing meanwhile: that is what fencing tokens are for. Until
-/// the guard has seen how late it is, what it ran may go on for a moment, under the lower token.
+/// A fully paused machine cannot stop its workloads, which is why fencing tokens exist. After it wakes, they
+/// may run briefly under the lower token, until the guard notices that the lease has expired.
 fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_not_run() {
     let mut scene = Scene::new(Fleet::start(SHAPE).unwrap(), None);
     let began = Instant::now();
@@ -231,7 +231,7 @@ fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_n
     let mut paused: Vec<u32> = std::iter::once(scene.agent()).chain(scene.guards()).collect();
     paused.extend(scene.guards().into_iter().flat_map(codeco_tests::children));
     paused.iter().for_each(|pid| signal(*pid, Signal::STOP));
-    // Scripts go on from one nap to the next while they are being stopped.
+    // Repeat, because the scripts may start a new `sleep` while they are being stopped.
     loop {
         let work = workloads(|mark| mark == own);
         let awake: Vec<u32> = work.iter().filter(|process| !is_stopped(process)).map(|p| p.pid).collect();
@@ -252,7 +252,8 @@ fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_n
         let is_fenced_off = number(&new.token) > number(&old.token);
         never("a successor whose token is not greater", (!is_fenced_off).then_some((&old.token, &new.token)));
     }
-    // Up to here nothing ran twice; from here on again, once the machine knows what time it is.
+    // No replica has run twice so far. The check resumes once the woken machine has stopped its expired
+    // copies.
     let watched = std::mem::replace(&mut scene.watch, Watch::start(scene.fleet.state())).end();
     never("two copies of what may run once", &watched.doubles);
     assert!(watched.seen > 0, "{watched:?}");
@@ -268,7 +269,7 @@ fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_n
     scene.end(None);
 }
 
-/// A token as the workload compares it: left to right.
+/// Parses a token into numbers that compare left to right, as a workload compares them.
 fn number(token: &str) -> Vec<u64> {
     token.split('.').map(|part| part.parse().unwrap()).collect()
 }
@@ -277,7 +278,7 @@ fn node_that_lost_its_disk_joins_as_another_and_promises_nothing_that_the_lost_o
     let mut scene = Scene::new(Fleet::start(SHAPE).unwrap(), None);
     let guards = scene.guards();
     scene.fleet.local.kill(Some(scene.at));
-    // The machine was off: nothing of it runs on.
+    // The machine is switched off, so none of its processes survives.
     guards.iter().for_each(|guard| signal(*guard, Signal::KILL));
     let gone = || {
         let left: Vec<_> = scene.here.iter().filter(|process| is_alive(process)).collect();
@@ -299,7 +300,7 @@ fn node_that_lost_its_disk_joins_as_another_and_promises_nothing_that_the_lost_o
     scene.end(Some(&name));
 }
 
-/// A network namespace that is joined to ours by one pair of interfaces; both go with this.
+/// A network namespace, joined to ours by a veth pair. Both are removed on drop.
 struct Wire {
     name: String,
     inside: IpAddr,
@@ -310,7 +311,7 @@ impl Wire {
     fn new() -> Self {
         let own = std::process::id();
         let [.., high, low] = own.to_be_bytes();
-        // Two addresses of a block for documentation and tests of networks (RFC 2544) that few others use here.
+        // Two addresses from the benchmarking range (RFC 2544), which is unlikely to be in use.
         let address = |last: u8| IpAddr::V4(Ipv4Addr::new(198, 18 + (high & 1), low, last));
         let wire = Self { name: format!("codeco{own}"), inside: address(2), outside: address(1) };
         let (name, end) = (wire.name.as_str(), format!("cd{own}"));
@@ -332,7 +333,7 @@ impl Wire {
         self.inside(&["link", "set", "uplink", state]);
     }
 
-    /// Makes a program run inside.
+    /// Command prefix that runs a program in the namespace.
     fn launcher(&self) -> Vec<OsString> {
         ["ip", "netns", "exec", &self.name].map(OsString::from).to_vec()
     }
@@ -340,7 +341,7 @@ impl Wire {
 
 impl Drop for Wire {
     fn drop(&mut self) {
-        // The interfaces go with it, once its last process has gone.
+        // The interfaces disappear with the namespace, once its last process has exited.
         let _ = Command::new("ip").args(["netns", "delete", &self.name]).output();
     }
 }

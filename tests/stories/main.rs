@@ -1,5 +1,5 @@
-//! Everything that real processes must show, a module for each theme. How a story runs and what its failure means:
-//! `codeco_tests::story`. How to run one: CONTRIBUTING.md.
+//! All stories (end-to-end tests with real processes), one module per theme. See `codeco_tests::story` for
+//! how stories run and fail, and CONTRIBUTING.md for how to run one.
 #![allow(clippy::unwrap_used)]
 
 mod adoption;
@@ -45,7 +45,7 @@ mod traffic;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    // Those that take longest begin first: nothing is left to wait for at the end.
+    // The longest come first, so that the run does not end by waiting for one of them.
     codeco_tests::story::main(
         env!("CARGO_BIN_EXE_codeco-under-test"),
         &[

@@ -1,4 +1,5 @@
-//! A real Prometheus (Debian: `apt install prometheus`) watches a fleet by `deploy/monitoring/`.
+//! A real Prometheus (Debian: `apt install prometheus`) monitors a fleet with the rules in
+//! `deploy/monitoring/`.
 use std::fs::File;
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -53,7 +54,7 @@ fn rules_are_accepted_and_do_what_their_tests_say_and_the_operators_are_the_same
     );
 }
 
-/// A Prometheus that looks four times a second.
+/// A Prometheus that scrapes once a second.
 struct Prometheus {
     process: Child,
     address: SocketAddr,
@@ -63,7 +64,7 @@ struct Prometheus {
 impl Prometheus {
     fn start(folder: &Path, targets: &[SocketAddr]) -> Self {
         let rules = std::fs::read_to_string(monitoring("rules.yaml")).unwrap();
-        // Nobody waits for minutes here.
+        // Shorten the alerts' waiting times.
         let rules = ["1m", "5m", "10m"]
             .iter()
             .fold(rules, |rules, long| rules.replace(&format!("for: {long}\n"), "for: 500ms\n"));
@@ -94,7 +95,7 @@ impl Prometheus {
         Ok(answer["data"].clone())
     }
 
-    /// The labels of alerts that fire, but for those of the disk of this very machine.
+    /// The labels of firing alerts, except the disk alert, which depends on the test machine.
     fn firing(&self) -> Result<Vec<Value>, String> {
         let data = self.ask("/api/v1/alerts")?;
         let alerts = data["alerts"].as_array().ok_or_else(|| data.to_string())?;
@@ -106,7 +107,7 @@ impl Prometheus {
 
 impl Drop for Prometheus {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -160,7 +161,7 @@ fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
         if firing.is_empty() { Ok(()) } else { Err(format!("{firing:?}")) }
     });
     resolved.unwrap();
-    // What the rules make of the energy that the nodes declare.
+    // The recording rules sum up the power that the nodes declare.
     let power = fleet.until("the cluster's power to be known", |_| {
         let data = prometheus.ask("/api/v1/query?query=cluster:codeco_node_power_watts:sum")?;
         let watts = data["result"][0]["value"][1].as_str().and_then(|text| text.parse::<f64>().ok());

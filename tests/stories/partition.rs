@@ -1,5 +1,6 @@
-//! One cluster is cut off for a while. What must run once stops there before it starts elsewhere; what may run twice does,
-//! until both copies are heard of, and then the declared one stays; everything else is left alone.
+//! One cluster is cut off for a while. A fenced replica stops there before it starts elsewhere. An autonomous
+//! replica runs twice until the cluster reconnects, and then the copy that `onReconnect` selects stays.
+//! Nothing else is disturbed.
 use std::collections::BTreeMap;
 
 use codeco_protocol::api::{EventView, ReplicaView};
@@ -60,7 +61,7 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
     );
     let keep = fleet.write_manifest("keep", &app("keep", 2, 2)).unwrap();
     fleet.codeco(&["apply", "-f", &keep]).unwrap();
-    // One copy of each service goes to each cluster, and then both may be in one.
+    // First force one replica of each service into each cluster, then allow both in one.
     let mut before = Places::new();
     for most in [1, 2] {
         let spread = format!("  placement:\n    spread: {{maxPerCluster: {most}}}\n");
@@ -77,14 +78,14 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
     let copies = processes(&fleet, "free").len();
 
     fleet.codeco(&["fault", "partition", "cluster/edge-2", "--for", "60s"]).unwrap();
-    // Inside: a failed copy is started again, and a new application is placed.
+    // Inside the partition, a failed copy is restarted and a new application is placed.
     let victim = before.iter().find(|(key, (at, ..))| key.contains("cut/free") && at == "edge-2").unwrap();
     let pid = rustix::process::Pid::from_raw(i32::try_from(victim.1.2.unwrap()).unwrap()).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
     let inside = fleet.write_manifest("inside", &app("inside", 1, 1)).unwrap();
     fleet.codeco_at(1, &["apply", "-f", &inside]).unwrap();
 
-    // Outside: what must run once runs in the other cluster, once it has stopped in the first.
+    // Outside, the fenced replica starts in the other cluster after it has stopped in the first.
     fleet
         .until("all fenced replicas with lostAfter are elsewhere", |fleet| {
             let rows = fleet.replicas().map_err(|e| e.to_string())?;
@@ -101,7 +102,7 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
             if found.len() == wanted { Ok(()) } else { Err(format!("{found:?}, expected {wanted}")) }
         })
         .unwrap();
-    // Healed: the original of two copies stays, the other goes; nothing else is touched.
+    // After healing, the original copy stays and the second one stops; nothing else is disturbed.
     let wanted = copies + 1;
     fleet
         .until("one copy of each is left", |fleet| {
@@ -132,7 +133,8 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
         let found = events.iter().filter(|e| e.reason == reason && e.object.name.starts_with("cut/single"));
         found.filter(|e| e.message.contains(text)).map(|e| e.at).max().unwrap()
     };
-    // It stops there, counts as lost, starts elsewhere, and is given back when its first cluster is heard again.
+    // Order of events: the copy stops, its cluster is declared lost, it starts elsewhere, and the first
+    // cluster hands back the mandate on reconnecting.
     let (stopped, lost) = (of_single("HomeLost", ""), of_single("ClusterLost", "edge-2"));
     let (started, back) = (of_single("Accepted", "edge-1"), of_single("HandedBack", ""));
     assert!(stopped < lost && lost <= started && started < back, "{stopped:?} {lost:?} {started:?} {back:?}");

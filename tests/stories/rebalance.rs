@@ -1,5 +1,5 @@
-//! Replicas that had to be crowded on one node go to better places when an operator says so: never missed meanwhile, with
-//! numbers that add up, and once.
+//! Rebalancing: replicas crowded on one node move to better nodes on an operator's command. They stay
+//! available meanwhile, the plan's numbers add up, and a second plan moves nothing.
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_tests::history::{app, extremes, history};
@@ -14,7 +14,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(cluster_spreads_what_is_crowded_of_its_own_accord_and_says_why, 4),
 ];
 
-/// How many replicas each node has.
+/// Number of replicas on each node.
 fn counts(fleet: &Fleet) -> BTreeMap<String, u32> {
     let mut counts = BTreeMap::new();
     for node in fleet.replicas().unwrap().into_iter().filter_map(|replica| replica.node) {
@@ -32,7 +32,7 @@ fn sum(of: &Value, field: &str) -> f64 {
     of.as_array().unwrap().iter().map(|item| item[field].as_f64().unwrap()).sum()
 }
 
-/// Six replicas on the first of three nodes, which are all open again.
+/// Crowds six replicas on the first of three nodes, then uncordons the other two.
 fn crowded(fleet: &Fleet, told: &std::path::Path) {
     for node in ["edge-1/node-2", "edge-1/node-3"] {
         fleet.codeco(&["cordon", node]).unwrap();
@@ -69,8 +69,8 @@ fn crowded_replicas_spread_without_being_missed_and_the_numbers_add_up() {
     assert_eq!(rebalance(&fleet, &["--apply"])["applied"], true);
     fleet
         .until("replicas to be spread, and nothing better to be found", |fleet| {
-            // A node that answers late under load is left out of a plan, and another plan is refused while moves of the one
-            // before have not begun: an operator asks again.
+            // Retry, as an operator would. Under load a slow node is left out of a plan, and a new plan is
+            // refused until the previous one's moves have begun.
             let (counts, told) =
                 (counts(fleet), fleet.codeco(&["rebalance", "edge-1", "-o", "json", "--apply"]));
             let told = told.map_err(|e| e.to_string())?;
@@ -106,7 +106,7 @@ spec:
 }
 
 fn what_fits_nowhere_gets_room_because_others_move() {
-    // Four cores on each of two nodes, of which two are taken on each.
+    // Two nodes of four cores; the small application takes two cores on each.
     let fleet = Fleet::start(Shape { clusters: 1, nodes: 2, lease: Lease::Ends }).unwrap();
     let apply = |name: &str, replicas, cpu| {
         let file = fleet.write_manifest(name, &sleeper(name, replicas, cpu)).unwrap();

@@ -1,6 +1,7 @@
-//! Three sites that only reach the hub: two members of one cluster, and a second cluster. Each site is a network namespace
-//! of its own; the hub's has a leg in each and forwards no IP packet. Through the hub's relay they see each other anyway,
-//! elect and follow a lead, and decide; the hub has no part in their connections.
+//! Relaying: three sites can reach only the hub. Two belong to one cluster, and the third is a second
+//! cluster. Each site is its own network namespace; the hub's is linked to each but forwards no IP packets.
+//! Through the hub's relay the members still connect, elect a lead and place work, without the hub being an
+//! endpoint of their connections.
 use std::fs::File;
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
@@ -23,7 +24,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(way_that_opens_later_is_used_instead_of_the_relay, 4).needs(&NETWORKS),
 ];
 
-/// Name of the node, its cluster.
+/// Node name and cluster of each site.
 const SITES: [(&str, &str); 3] = [("a", "west"), ("b", "west"), ("c", "east")];
 
 fn ip(arguments: &str) -> Result<(), String> {
@@ -35,7 +36,8 @@ fn ip(arguments: &str) -> Result<(), String> {
     Err(format!("ip {arguments}: {}", String::from_utf8_lossy(&output.stderr).trim()))
 }
 
-/// Namespaces `P-hub` and `P-0` …; site n has 10.77.n.2, the hub 10.77.n.1. They go with this.
+/// The namespaces `PREFIX-hub`, `PREFIX-0`, …, removed on drop. Site n has the address 10.77.n.2 and reaches
+/// the hub at 10.77.n.1.
 struct Sites {
     prefix: String,
 }
@@ -59,13 +61,14 @@ impl Sites {
             ip(&format!("-n {site} link set uplink up"))?;
         }
         for at in 0..SITES.len() {
-            // Packets to other sites leave and are lost, as in a firewall, instead of being refused at home.
+            // With a default route, packets to other sites are silently lost, as behind a firewall, instead
+            // of failing locally.
             ip(&format!("-n {} route add default via 10.77.{at}.1", sites.space(&at.to_string())))?;
         }
         sites.forward(false).map(|()| sites)
     }
 
-    /// Whether the hub's namespace forwards packets, so that sites reach each other.
+    /// Switches IP forwarding in the hub's namespace, which lets the sites reach each other directly.
     fn forward(&self, forwards: bool) -> Result<(), String> {
         let script = format!("echo {} >/proc/sys/net/ipv4/ip_forward", u8::from(forwards));
         match self.command("hub", "sh").args(["-c", &script]).output().map(|output| output.status.success()) {
@@ -93,7 +96,7 @@ impl Drop for Sites {
     }
 }
 
-/// The processes in their namespaces.
+/// The hub and agent processes in their namespaces.
 struct Fleet {
     processes: Vec<Child>,
     sites: Sites,
@@ -126,11 +129,11 @@ impl Fleet {
         self.processes.push(command.spawn().unwrap());
     }
 
-    /// The command, run in a namespace, for a member's API there.
+    /// Runs `codeco` in a namespace, against the API of the member there.
     fn ask(&self, space: &str, server: &str, arguments: &[&str]) -> Output {
         let access: AdminAccess =
             serde_json::from_slice(&std::fs::read(self.path("hub").join(ADMIN_FILE)).unwrap()).unwrap();
-        // Agents answer as members of the fleet, beside a hub that is not there.
+        // For an agent, list it as a fleet member and point the hub's address at a closed port.
         let hub = if space == "hub" { server } else { "https://127.0.0.1:9" };
         let context = serde_json::json!({
             "current": "test",
@@ -156,7 +159,7 @@ impl Fleet {
         serde_json::from_str::<List<T>>(&text).map(|list| list.items).map_err(|e| e.to_string())
     }
 
-    /// A sample of a member's metrics.
+    /// Reads one sample of a member's metrics.
     fn metric(&self, space: &str, http: u16, sample: &str) -> Result<f64, String> {
         let script = format!(
             "exec 3<>/dev/tcp/127.0.0.1/{http} && printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' >&3 && cat <&3"
@@ -210,7 +213,7 @@ fn start(sites: Sites) -> Fleet {
         }
         fleet.begin(&at.to_string(), name, &arguments, Some(token.trim()));
         if *name != "b" {
-            // Whoever founds the electorate is there before others of its cluster.
+            // The founder of the electorate must be up before the other members of its cluster.
             fleet.until("the founder is ready", || fleet.ready(name));
         }
     }
@@ -244,14 +247,14 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
     let sites = Sites::build().unwrap();
     let mut fleet = start(sites);
 
-    // b gets its lease from a, its lead: by an actor session whose two ends prove themselves to each other.
+    // b gets its lease from its lead a, over an actor session that is authenticated end to end.
     fleet.until("b is ready", || fleet.ready("b"));
     for (from, to) in [("west/a", "west/b"), ("west/b", "west/a")] {
         let link = fleet.until("members of one cluster are linked", || fleet.link(from, to));
         assert_eq!(link.via.as_deref(), Some("hub"), "{link:?}");
         assert!(link.mtu.is_none_or(|mtu| mtu >= 1_200), "{link:?}");
     }
-    // The leads of both clusters, of which one declares that nobody can dial it.
+    // The leads of both clusters connect, although one of them can only dial out.
     let between = fleet.until("the leads are linked", || fleet.link("west/a", "east/c"));
     assert_eq!(between.via.as_deref(), Some("hub"), "{between:?}");
     let direct = fleet.until("the hub is linked", || fleet.link("west/a", "hub"));
@@ -267,7 +270,7 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
     assert_eq!(of_a.verdict, Verdict::Ok, "{of_a:?}");
     assert!(of_a.found.contains("west/b via hub"), "{of_a:?}");
 
-    // The hub passes packets on, and is an end of three connections: its own.
+    // The hub forwards packets, but is an endpoint only of its own three connections.
     fleet.counts("hub", 7301, "codeco_relay_packets_total{result=\"forwarded\"}", 51.0..);
     fleet.counts("hub", 7301, "codeco_links", 3.0..=3.0);
     fleet.counts("0", 7401, "codeco_links_relayed", 2.0..);
@@ -275,7 +278,7 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
     let said = String::from_utf8_lossy(&explained.stderr).into_owned();
     assert!(!said.contains("can only dial out"), "{said}");
 
-    // Without the hub nobody relays between sites.
+    // Without the hub there is no relay between the sites.
     fleet.processes[0].kill().unwrap();
     fleet.processes[0].wait().unwrap();
     let said = fleet.until("a says what it reaches", || {
@@ -285,7 +288,7 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
     });
     assert!(said.contains("--relay"), "{said}");
 
-    // Back with what it had, it relays again, and members find each other anew.
+    // After a restart with its old state, the hub relays again and the members reconnect.
     fleet.begin("hub", "hub", &["hub", "--listen", "0.0.0.0:7300"], None);
     let link = fleet.until("members are linked again", || fleet.link("west/b", "west/a"));
     assert_eq!(link.via.as_deref(), Some("hub"));
@@ -301,7 +304,7 @@ fn way_that_opens_later_is_used_instead_of_the_relay() {
     fleet.counts("0", 7401, relayed, 11.0..);
 
     fleet.sites.forward(true).unwrap();
-    // The direct way is tried after a minute, and then two minutes later.
+    // A direct connection is tried after one minute, and again two minutes later.
     let began = Instant::now();
     loop {
         let vias: Vec<_> = [("west/a", "west/b"), ("west/b", "west/a"), ("west/a", "east/c")]

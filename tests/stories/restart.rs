@@ -1,5 +1,5 @@
-//! Hub, lead, all processes at once are killed with SIGKILL. Each comes back to the same state, and nothing is started
-//! again that need not be.
+//! The hub, the leads, and then all members at once are killed with SIGKILL. Each returns to the same state,
+//! and no workload is restarted unnecessarily.
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,16 +12,16 @@ pub(crate) const STORIES: &[Story] = &[
     story!(guards_killed_under_their_agents_have_their_work_run_again, 5),
 ];
 
-/// What must be the same afterwards.
+/// The state that must survive a restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct State {
     /// Name, uid and generation of each application.
     apps: BTreeSet<(String, String, u64)>,
     /// Cluster, node, mandate and token of each replica.
     replicas: BTreeMap<String, (String, String, u64, String)>,
-    /// Process of each replica.
+    /// Process id of each replica.
     pids: BTreeMap<String, Option<u32>>,
-    /// What each node holds, on disk.
+    /// The replicas that each node's journal holds.
     held: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -50,7 +50,7 @@ fn state(fleet: &Fleet, books: &Books) -> State {
     }
 }
 
-/// Starts hub and agents that do not run, and waits for the fleet to be at rest and seen to be so.
+/// Starts the hub and agents that are down, and waits until the fleet has settled.
 fn come_back(fleet: &mut Fleet) -> State {
     if fleet.local.hub_pid().is_none() {
         fleet.local.start_hub().unwrap();
@@ -127,7 +127,7 @@ fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
             (&was.0, &was.1, &was.2),
             "{replica} after the guards were killed too"
         );
-        // Its node cannot tell this from a copied disk.
+        // A fenced replica gets a greater token, because its node cannot distinguish this from a cloned disk.
         let order = if replica.contains(FENCED) { Ordering::Greater } else { Ordering::Equal };
         assert_eq!(numbers(token).cmp(&numbers(&was.3)), order, "{replica}");
     }
@@ -141,8 +141,8 @@ fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new(), "left over after the fleet has stopped");
 }
 
-/// A guard that dies under its agent takes all of its node's work along. Nobody asks for that work again: it is promised,
-/// so it has to run again by itself, under the tokens it had.
+/// A guard that dies under a live agent takes all the node's workloads with it. They are still promised, so
+/// the node must restart them by itself, under the same tokens.
 fn guards_killed_under_their_agents_have_their_work_run_again() {
     let mut fleet = Fleet::start(Shape { clusters: 2, nodes: 2, lease: Lease::Steady }).unwrap();
     for (name, each) in [("alpha", 3), ("beta", 1)] {

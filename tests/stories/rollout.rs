@@ -1,5 +1,5 @@
-//! Plans, changes and drains on real processes. What was there when is told by the workloads themselves: each writes
-//! down when it begins and when it is asked to end, and a checker reads that history as a whole.
+//! Plans, rollouts and drains on real processes. Each workload logs when it starts and when it is asked to
+//! stop, and the stories check that history as a whole.
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::PlannedAction;
@@ -112,7 +112,7 @@ fn application_that_fits_nowhere_is_told_why_and_what_would_make_it_fit() {
     let expected =
         "3 candidates: 3 lack label disk=nvme; it would fit with one node with label disk=nvme and ";
     assert!(reason.starts_with(expected), "{reason}");
-    // Whoever applies while a cluster answers late hears of that instead.
+    // Retry, because `apply` warns about a late bid instead if a cluster answers slowly.
     let warned = fleet.until("who applies it to hear why it waits", |fleet| {
         let applied = fleet.begin(&["apply", "-f", &file]).map_err(|e| e.to_string())?;
         let applied = applied.wait_with_output().map_err(|e| e.to_string())?;

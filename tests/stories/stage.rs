@@ -1,4 +1,4 @@
-//! A fleet of real processes for a test, and the `codeco` command to look at it.
+//! A fleet of real processes for a story, and helpers that query it with the `codeco` command.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -12,18 +12,19 @@ use codeco_console::local::{self, Api, LocalFleet, LocalOptions, RuntimeKind};
 use codeco_tests::{Lease, host, program};
 use serde_json::Value;
 
-/// A file of this workspace.
+/// Path of a file in this workspace.
 pub(crate) fn workspace(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }
 
-/// Looks until `look` finds something: see [`codeco_tests::until`].
+/// Polls until the closure returns `Ok`; see [`codeco_tests::until`].
 #[track_caller]
 pub(crate) fn until<T>(what: &str, look: impl FnMut() -> Result<T, String>) -> T {
     codeco_tests::until(what, look).unwrap()
 }
 
-/// A manifest of services that each run a shell script: name, script, and further fields of the service.
+/// A manifest whose services each run a shell script. A service is given as its name, its script and further
+/// fields.
 pub(crate) fn scripts(name: &str, services: &[(&str, &str, Value)], placement: &Value) -> Value {
     let service = |(name, script, further): &(&str, &str, Value)| {
         let mut service = further.clone();
@@ -38,7 +39,7 @@ pub(crate) fn scripts(name: &str, services: &[(&str, &str, Value)], placement: &
     })
 }
 
-/// What a call of the command did.
+/// Exit code and output of a `codeco` command.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) code: i32,
@@ -47,14 +48,14 @@ pub(crate) struct Ran {
 }
 
 impl Ran {
-    /// Its standard output, if it succeeded.
+    /// Asserts success and returns the standard output.
     #[track_caller]
     pub(crate) fn ok(self) -> String {
         assert_eq!(self.code, 0, "{}{}", self.stdout, self.stderr);
         self.stdout
     }
 
-    /// Its standard error, if it failed with `code`.
+    /// Asserts the exit code `code` and returns the standard error.
     #[track_caller]
     pub(crate) fn failed(self, code: i32) -> String {
         assert_eq!(self.code, code, "{}{}", self.stdout, self.stderr);
@@ -62,7 +63,7 @@ impl Ran {
     }
 }
 
-/// `codeco arguments…` with this file of contexts.
+/// Runs `codeco` with the given contexts file and standard input.
 pub(crate) fn codeco(contexts: &Path, arguments: &[&str], stdin: &str) -> Ran {
     let mut child = Command::new(program())
         .args(arguments)
@@ -73,7 +74,7 @@ pub(crate) fn codeco(contexts: &Path, arguments: &[&str], stdin: &str) -> Ran {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // A command that reads nothing may have ended.
+    // A command that does not read its input may already have exited.
     let _ = child.stdin.take().unwrap().write_all(stdin.as_bytes());
     let output = child.wait_with_output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("output is UTF-8");
@@ -84,7 +85,7 @@ pub(crate) fn codeco(contexts: &Path, arguments: &[&str], stdin: &str) -> Ran {
     }
 }
 
-/// A running fleet, stopped and removed with this.
+/// A running fleet, which is stopped and removed on drop.
 pub(crate) struct Stage {
     pub(crate) fleet: LocalFleet,
     api: Api,
@@ -92,13 +93,13 @@ pub(crate) struct Stage {
 }
 
 impl Stage {
-    /// Everything is ready, nothing applied. Nobody is missed who is just slow, unless an argument of agents says how long
-    /// leases last.
+    /// Starts a fleet without applications and waits until it is ready. Leases are long enough that a slow
+    /// node is not declared lost, unless the agents get `--lease-ms`.
     pub(crate) fn new(clusters: u32, nodes: u32, runtime: RuntimeKind) -> Self {
         Self::with(clusters, nodes, runtime, Vec::new(), |_| {})
     }
 
-    /// The same; agents get further arguments, and something happens once the hub runs.
+    /// Like `new`, with extra agent arguments and a callback that runs once the hub is up.
     pub(crate) fn with(
         clusters: u32,
         nodes: u32,
@@ -109,7 +110,7 @@ impl Stage {
         Self::with_hub(clusters, nodes, runtime, agent_args, Vec::new(), hub_runs)
     }
 
-    /// The same; the hub gets further arguments too.
+    /// Like `with`, with extra hub arguments too.
     pub(crate) fn with_hub(
         clusters: u32,
         nodes: u32,
@@ -170,7 +171,7 @@ impl Stage {
         codeco(&self.contexts(), arguments, stdin)
     }
 
-    /// The command as somebody who reaches the API of that agent alone.
+    /// Runs `codeco` as a user who can reach only that agent's API.
     pub(crate) fn run_at(&self, agent: usize, arguments: &[&str]) -> Ran {
         let access = self.fleet.access().unwrap();
         let api = format!("https://{}", self.fleet.agents()[agent].api());
@@ -184,10 +185,10 @@ impl Stage {
         codeco(&path, arguments, "")
     }
 
-    /// The items of a list.
+    /// Returns the items that a `get` command lists.
     pub(crate) fn list(&self, arguments: &[&str]) -> Vec<Value> {
         if let ["get", kind] = arguments {
-            // The authority may be another one since the stage was set: the command knows.
+            // Try the API directly. If the CA has been rotated since the start, fall back to the command.
             if let Ok(items) = self.api.list(kind) {
                 return items;
             }
@@ -229,7 +230,7 @@ impl Stage {
         });
     }
 
-    /// Waits until every node is ready, and the hub can give work to every cluster.
+    /// Waits until every node is ready and the hub can place replicas in every cluster.
     pub(crate) fn clusters_ready(&self) {
         self.nodes_ready();
         until("all clusters to be led", || {
@@ -242,7 +243,7 @@ impl Stage {
         });
     }
 
-    /// Waits until every replica wanted is ready, and returns their tokens by name.
+    /// Waits until every wanted replica is ready, and returns their tokens by name.
     pub(crate) fn replicas_ready(&self) -> BTreeMap<String, String> {
         until("all replicas to be ready", || {
             let apps = self.list(&["get", "apps"]);
@@ -252,10 +253,10 @@ impl Stage {
         self.tokens()
     }
 
-    /// Where each replica runs under which token, by name.
+    /// `CLUSTER/NODE TOKEN` of each replica, by name.
     pub(crate) fn tokens(&self) -> BTreeMap<String, String> {
         let mut replicas = self.list(&["get", "replicas", "-A"]);
-        // Copies that have been replaced elsewhere are listed for as long as their node still speaks of them.
+        // Skip replaced copies, which stay listed for as long as their node reports them.
         let further =
             |r: &Value| r["message"].as_str().is_some_and(|message| message.contains("a further copy"));
         replicas.retain(|replica| !further(replica));
@@ -267,18 +268,18 @@ impl Stage {
         named.collect()
     }
 
-    /// Every node is ready, and every replica runs where it ran and under the same token.
+    /// Asserts that every node is ready, and that every replica has the same node and token as in `tokens`.
     pub(crate) fn must_be_undisturbed(&self, tokens: &BTreeMap<String, String>, case: &str) {
         self.nodes_ready();
         assert_eq!(&self.replicas_ready(), tokens, "after: {case}");
     }
 
-    /// Where a member serves health and metrics: `hub` or `CLUSTER/NODE`.
+    /// The health and metrics address of a member, named `hub` or `CLUSTER/NODE`.
     pub(crate) fn http(&self, member: &str) -> SocketAddr {
         if member == "hub" { self.fleet.hub_http() } else { self.agent(member).http() }
     }
 
-    /// Where a member listens for QUIC.
+    /// The QUIC address of a member.
     pub(crate) fn udp(&self, member: &str) -> SocketAddr {
         if member == "hub" { self.fleet.hub_udp() } else { self.agent(member).udp() }
     }
@@ -292,7 +293,7 @@ impl Stage {
         std::fs::read_to_string(self.fleet.log_path(&member.replace('/', "-"))).unwrap_or_default()
     }
 
-    /// One number of a member's metrics; 0 if it is not there.
+    /// Reads one metric of a member; 0 if it is absent.
     pub(crate) fn metric(&self, member: &str, name: &str) -> f64 {
         let (status, text) = local::get(self.http(member), "/metrics").unwrap();
         assert_eq!(status, 200, "{text}");
@@ -300,7 +301,8 @@ impl Stage {
         line.map_or(0.0, |value| value.trim().parse().unwrap())
     }
 
-    /// Waits for an event of a member that says `text` of its object or in its message, at least `count` times.
+    /// Waits for a member's event that has `text` in its object name or message, and has occurred at least
+    /// `count` times.
     pub(crate) fn event(&self, member: &str, reason: &str, text: &str, count: u64) -> Value {
         until(&format!("{count} x {reason} of {member}: {text}"), || {
             let events = self.list(&["get", "events"]);

@@ -1,5 +1,5 @@
-//! Actors that panic in a running fleet: restarted by their supervisors, or given up on with a clear state, while
-//! everything else goes on.
+//! Actors that panic in a running fleet. Their supervisors restart them, or give up and report that clearly,
+//! while everything else keeps running.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ pub(crate) const STORIES: &[Story] = &[
     story!(actor_that_panics_for_ever_is_given_up_on_and_its_process_says_that_it_is_not_ready, 5),
 ];
 
-/// An actor's row in `codeco get actors`, if its member can be asked: one whose links have just been restarted is
-/// out of reach until it has dialled again.
+/// An actor's row in `codeco get actors`. Fails if its member is unreachable, as it is after a restart of its
+/// links until it has redialled.
 fn looked_up(stage: &Stage, member: &str, name: &str) -> Result<Value, String> {
     let mut actors = stage.list(&["get", "actors"]);
     let end = format!("/{name}");
@@ -23,12 +23,12 @@ fn looked_up(stage: &Stage, member: &str, name: &str) -> Result<Value, String> {
     found.map(|at| actors.swap_remove(at)).ok_or_else(|| format!("no actor {name} on {member}: {actors:#?}"))
 }
 
-/// An actor's row, as soon as its member can be asked.
+/// Waits until the member is reachable and returns the actor's row.
 fn actor(stage: &Stage, member: &str, name: &str) -> Value {
     until(&format!("{name} on {member} to be listed"), || looked_up(stage, member, name))
 }
 
-/// Waits until an actor is in this state and was restarted so often.
+/// Waits until an actor is in `state` and has been restarted at least `restarts` times.
 fn actor_is(stage: &Stage, member: &str, name: &str, state: &str, restarts: u64) -> Value {
     until(&format!("{member} {name} to be {state} after {restarts} restarts or more"), || {
         let found = looked_up(stage, member, name)?;
@@ -65,7 +65,7 @@ fn actor_that_panics_once_is_restarted_and_events_say_so_and_no_replica_notices(
         stage.event(member, "ActorRestarting", path, 1);
         stage.must_be_undisturbed(&tokens, path);
     }
-    // What was restarted works: a new application is placed, and goes again.
+    // The restarted actors work: a new application is placed.
     let text = std::fs::read_to_string(workspace("deploy/examples/media-streaming.yaml")).unwrap();
     let second = text
         .replace("name: media-streaming", "name: second")
@@ -76,10 +76,10 @@ fn actor_that_panics_once_is_restarted_and_events_say_so_and_no_replica_notices(
 
 fn actor_that_panics_for_ever_is_given_up_on_and_its_process_says_that_it_is_not_ready() {
     let stage = Stage::new(2, 2, RuntimeKind::Simulated);
-    // Two nodes that each hold a copy leave no place for one that must not share a node.
+    // Drop the spread limit: with a copy on each of two nodes, a displaced replica would have no node left.
     let text = std::fs::read_to_string(workspace("deploy/examples/media-streaming.yaml")).unwrap();
     let text = text.replace("        spread: {maxPerNode: 1}\n", "");
-    // Services that ASSURED channels connect would all be in one cluster.
+    // Services connected by ASSURED channels would all be placed in one cluster.
     let text = text.replace("ASSURED", "BESTEFFORT");
     stage.run_with(&["apply", "-f", "-"], &text).ok();
     stage.replicas_ready();
@@ -88,12 +88,12 @@ fn actor_that_panics_for_ever_is_given_up_on_and_its_process_says_that_it_is_not
     let (blind, lost) = (*nodes.first().unwrap(), *nodes.last().unwrap());
     assert_ne!(blind, lost, "replicas run on several nodes: {before:#?}");
 
-    // One that only looks: the node keeps what runs on it, and says that something is wrong.
+    // A monitoring actor fails: the node keeps its replicas and reports the problem.
     given_up(&stage, blind, "netma");
     assert_eq!(stage.replicas_ready(), before, "a node without NetMA goes on");
     assert_eq!(actor(&stage, blind, "ledger")["state"], "Running");
 
-    // One without which a node can promise nothing: its work moves.
+    // The ledger fails: the node can make no promises, so its replicas move.
     given_up(&stage, lost, "ledger");
     until("what the node said last to be shown as the past", || {
         let rows = stage.list(&["get", "replicas"]);
@@ -109,7 +109,7 @@ fn actor_that_panics_for_ever_is_given_up_on_and_its_process_says_that_it_is_not
         if stayed == 0 && tokens.len() == before.len() { Ok(()) } else { Err(format!("{tokens:#?}")) }
     });
 
-    // The rest of both processes, and of the fleet, goes on.
+    // The other actors of both processes, and the rest of the fleet, keep running.
     for member in [blind, lost] {
         assert_eq!(local::get(stage.http(member), "/healthz").unwrap().0, 200);
         assert_eq!(actor(&stage, member, "links")["state"], "Running");
@@ -120,7 +120,7 @@ fn actor_that_panics_for_ever_is_given_up_on_and_its_process_says_that_it_is_not
     }
 }
 
-/// Makes an actor panic for ever, and checks what is said of it.
+/// Makes an actor panic until its supervisor gives up, and checks how that is reported.
 fn given_up(stage: &Stage, member: &str, name: &str) {
     let object = format!("actor/{name}");
     stage.run(&["fault", "panic", &object, "--member", member, "--times", "1000"]).ok();

@@ -1,5 +1,5 @@
-//! An HTTP service under steady requests, while a bad version, a good one, a drain, a rebalance and the loss of a node come in
-//! turn. The requests come from a balancer that goes by the API's list of ready copies.
+//! An HTTP service under steady requests goes through a bad version, a good version, a drain, a rebalance and
+//! the loss of a node. The requests come from a load balancer that uses the API's list of ready copies.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -34,11 +34,12 @@ static HOST: LazyLock<IpAddr> = LazyLock::new(host);
 /// Pause between two requests.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// All nodes share this machine's network: the port of a copy is 18000, plus ten times the number of its node, plus its index.
+/// Builds the manifest of a version. All nodes share this machine's network, so a copy's port is 18000 + 10 ×
+/// node number + replica index.
 fn manifest(folder: &Path, version: &str) -> String {
     let (at, pages) = (format!("{}:180${{NODE#node-}}$CODECO_INDEX", *HOST), folder.join(version));
     let pages = pages.display();
-    // A server goes on answering for a moment after SIGTERM, until its balancer has heard.
+    // The server keeps answering for a moment after SIGTERM, until the balancer has noticed.
     let serves = format!(
         "busybox mkdir -p {pages}; echo {version} > {pages}/index.html; trap '' TERM; busybox httpd -f -p {at} -h {pages} & \
          trap 'sleep 3; exit 0' TERM; wait"
@@ -67,7 +68,7 @@ fn manifest(folder: &Path, version: &str) -> String {
 struct Balancer {
     answered: AtomicU64,
     failed: Mutex<Vec<String>>,
-    /// A request that fails on this node is given to the next copy; anywhere else it has failed.
+    /// The killed node. A request that fails there is retried on the next copy; any other failure counts.
     killed: OnceLock<String>,
     ends: AtomicBool,
 }
@@ -107,7 +108,7 @@ impl Balancer {
         Err(format!("no copy is ready: {}", Value::from(replicas)))
     }
 
-    /// Waits for further requests, so that each step has had some.
+    /// Waits for more requests, so that every step sees traffic, and asserts that none has failed.
     fn passed(&self, fleet: &Fleet, step: &str) {
         let count = || self.answered.load(Ordering::SeqCst);
         let enough = count() + 30;
@@ -118,7 +119,7 @@ impl Balancer {
     }
 }
 
-/// Waits until three copies are ready, none else is heard of, and their nodes are as wanted.
+/// Waits until exactly three copies are listed, all are ready, and their nodes satisfy `wanted`.
 fn settled(fleet: &Fleet, wanted: impl Fn(&[String]) -> bool) {
     let look = |fleet: &Fleet| {
         let mut copies = fleet.replicas().map_err(|error| error.to_string())?;
@@ -137,7 +138,7 @@ fn settled(fleet: &Fleet, wanted: impl Fn(&[String]) -> bool) {
     fleet.until("three copies serve", look).unwrap();
 }
 
-/// `kill` ends all that runs on the third node beside its agent.
+/// Runs all steps. `kill` must end everything on the third node except its agent.
 fn play(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
     let apply = |version: &str, further: &[&str]| {
         let file = fleet.write_manifest(version, &manifest(fleet.state(), version)).unwrap();
@@ -212,7 +213,7 @@ fn service_of_processes_answers_every_request_through_changes_moves_and_a_lost_n
 fn service_of_pods_answers_every_request_through_changes_moves_and_a_lost_node() {
     let (tools, folder) = (kubernetes(), codeco_tests::folder("codeco-traffic-").unwrap());
     let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
-    // It would play the kubelets of real nodes as well.
+    // Stop kwok, which would otherwise simulate the kubelets of the real nodes too.
     cluster.kill(Part::Kwok);
     let [_first, _second, third] = ["node-1", "node-2", "node-3"]
         .map(|name| RealNode::start(&tools, &cluster, folder.path(), name).unwrap());

@@ -1,4 +1,4 @@
-//! From a first packet to a member, or to a refusal.
+//! The accept path: from an incoming packet to an authenticated connection or a refusal.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +15,8 @@ use super::refusal::RefusalReason;
 use super::{hello, join, renew};
 use crate::identity::{ALPN_JOIN, ALPN_RENEW};
 
-/// Accepts until the endpoint closes. Each handshake runs in a task of its own, so that a slow one delays nobody.
+/// Accepts connections until the endpoint closes. Each handshake runs in its own task, so a slow one delays
+/// no other.
 pub(super) async fn run(endpoint: Endpoint, shared: Arc<Shared>, deliver: mpsc::Sender<PeerConnection>) {
     while let Some(incoming) = endpoint.accept().await {
         if let Some((connecting, permit)) = screen(incoming, endpoint.open_connections(), &shared) {
@@ -24,7 +25,8 @@ pub(super) async fn run(endpoint: Endpoint, shared: Arc<Shared>, deliver: mpsc::
     }
 }
 
-/// Decides on a first packet, before it costs anything: refuse, ask for a Retry, or begin the handshake.
+/// Screens a first packet before spending resources on it: refuses it, sends a Retry, or begins the
+/// handshake.
 fn screen(incoming: Incoming, open: usize, shared: &Shared) -> Option<(Connecting, OwnedSemaphorePermit)> {
     let peer = incoming.remote_address();
     let limits = &shared.limits;
@@ -56,7 +58,8 @@ fn screen(incoming: Incoming, open: usize, shared: &Shared) -> Option<(Connectin
     }
 }
 
-/// Everything after the first packet, within the deadline. `permit` is given back at the end.
+/// Completes the handshake and serves the negotiated protocol within the deadline. Releases `permit` at the
+/// end.
 async fn serve(
     connecting: Connecting,
     permit: OwnedSemaphorePermit,
@@ -75,7 +78,7 @@ async fn serve(
     };
     let protocol = protocol_of(&connection);
     let joins = protocol == ALPN_JOIN;
-    // Strangers get a budget of their own, so that they cannot keep members out.
+    // Joins use a separate budget, so that unauthenticated clients cannot lock members out.
     let permit = if joins {
         drop(permit);
         let Ok(permit) = shared.joins.clone().try_acquire_owned() else {
@@ -141,7 +144,7 @@ async fn serve_member(
     let agreed = agreed.map_err(|e| (e.reason(), e.to_string()))?;
     let peer = PeerConnection::new(connection.clone(), facts, agreed, false, deadline, shared.meter.clone())
         .ok_or_else(|| (RefusalReason::HandshakeFailed, "TLS exports no keys".to_owned()))?;
-    // If nobody takes it before the deadline, it is closed like any other that came too late.
+    // If the connection is not accepted before the deadline, it is closed as a handshake timeout.
     if deliver.send(peer).await.is_ok() {
         shared.meter.accepted.fetch_add(1, Ordering::Relaxed);
     }

@@ -1,4 +1,4 @@
-//! When to try again.
+//! Exponential back-off for retries.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ pub struct BackoffBounds {
 }
 
 impl Default for BackoffBounds {
-    /// 100 ms to 30 s: quick after a hiccup, and a hub that returns meets 1,000 agents spread over half a minute.
+    /// 100 ms to 30 s: quick after a glitch, while 1,000 agents reconnecting to a restarted hub spread over
+    /// half a minute.
     fn default() -> Self {
         Self { first: Duration::from_millis(100), max: Duration::from_secs(30) }
     }
@@ -20,8 +21,8 @@ impl Default for BackoffBounds {
 
 /// Exponential back-off with full jitter: each wait is uniform between zero and a bound that doubles.
 ///
-/// Full jitter spreads a herd best for the same load (Brooker, «Exponential Backoff and Jitter», AWS, 2015). Pure: the
-/// caller waits, and passes the randomness in.
+/// Full jitter spreads a thundering herd best for the same load (Brooker, «Exponential Backoff and Jitter»,
+/// AWS, 2015). The type is pure: the caller sleeps and supplies the random number generator.
 #[derive(Debug, Clone)]
 pub struct Backoff {
     bounds: BackoffBounds,
@@ -29,13 +30,13 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// At the start: nothing has failed yet.
+    /// Creates a back-off with no failures recorded.
     #[must_use]
     pub fn new(bounds: BackoffBounds) -> Self {
         Self { bounds, failures: 0 }
     }
 
-    /// Notes a failure and says how long to wait before the next try.
+    /// Records a failure and returns the time to wait before the next attempt.
     pub fn next_wait(&mut self, random: &mut fastrand::Rng) -> Duration {
         let doubled =
             2_u32.checked_pow(self.failures).and_then(|factor| self.bounds.first.checked_mul(factor));
@@ -44,7 +45,7 @@ impl Backoff {
         bound.mul_f64(random.f64())
     }
 
-    /// Notes a success: the next wait is short again.
+    /// Records a success, so that the next wait is short again.
     pub fn reset(&mut self) {
         self.failures = 0;
     }

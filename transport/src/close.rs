@@ -1,4 +1,4 @@
-//! Why connections end.
+//! Reasons for closing a connection, and their QUIC error codes.
 
 use std::fmt;
 
@@ -6,23 +6,23 @@ use quinn::VarInt;
 
 use super::refusal::RefusalReason;
 
-/// Codes of refusals start here; below are the other reasons.
+/// First code used for refusals; lower codes are the other reasons.
 const REFUSED_BASE: u32 = 0x100;
 
-/// Why a connection was closed, as the other side is told (QUIC application error code).
+/// The reason for closing a connection, sent to the peer as a QUIC application error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CloseReason {
-    /// Nobody holds the connection any more.
+    /// The last handle to the connection was dropped.
     Dropped,
-    /// The process stops.
+    /// The process is stopping.
     Shutdown,
     /// There is another connection between the same members.
     Duplicate,
-    /// Nothing needs it at the moment.
+    /// The connection is no longer needed.
     Unneeded,
-    /// The peer was told to leave, or is not a member any more.
+    /// The peer was ordered to leave, or is no longer a member.
     Removed,
-    /// The join is over, one way or the other.
+    /// The join has finished, successfully or not.
     JoinDone,
     /// The peer is not acceptable.
     Refused(RefusalReason),

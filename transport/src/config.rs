@@ -10,46 +10,49 @@ use tokio::sync::mpsc;
 use super::refusal::Refusal;
 use crate::identity::{Expected, JoinHandler, RenewHandler, Trust, TrustClock};
 
-/// What a process allows its peers, and itself.
+/// Resource limits and timeouts of the transport.
 ///
-/// Memory is taken on demand: an idle connection costs about 37 KiB (resident, 550 pairs in one process) whatever the
-/// windows. A peer that sends faster than we read costs at most `receive_window_bytes` and the buffer for datagrams, one
-/// that does not read what we send at most `send_window_bytes` and the like; so the worst case is `connections_max`
-/// times their sum, 576 MiB with the defaults.
+/// Memory is allocated on demand: an idle connection costs about 37 KiB (resident, measured with 550 pairs in
+/// one process) regardless of the windows. A peer that sends faster than we read costs at most
+/// `receive_window_bytes` plus the datagram receive buffer. A peer that does not read costs at most
+/// `send_window_bytes` plus the datagram send buffer. The worst case is `connections_max` times their sum:
+/// 576 MiB with the defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Connections open at once, in both directions. 1,024. More are refused, dialling is not.
+    /// Maximum open connections, in both directions. Further incoming connections are refused; dialling is
+    /// not limited. Default: 1,024.
     pub connections_max: usize,
-    /// Handshakes under way at once. 256. More are refused: the peer backs off.
+    /// Maximum concurrent handshakes. Further ones are refused, and the peer backs off. Default: 256.
     pub handshakes_max: usize,
-    /// From this many handshakes under way, unvalidated addresses are asked to prove that they receive what we send
-    /// (QUIC Retry, RFC 9000 §8.1.2): one more round trip, but no memory for forged addresses. 32.
+    /// Number of concurrent handshakes from which unvalidated addresses must answer a QUIC Retry (RFC 9000
+    /// §8.1.2). That costs one more round trip, but spoofed addresses then use no memory. Default: 32.
     pub retry_from: usize,
-    /// Joins under way at once. 32. More are refused: the joining side tries again.
+    /// Maximum concurrent joins. Further ones are refused, and the joining side retries. Default: 32.
     pub joins_max: usize,
-    /// Time for handshake and hello together, or for a whole join. 5 s.
+    /// Deadline for the handshake and hello together, or for a whole join. Default: 5 s.
     pub handshake_deadline: Duration,
-    /// A connection without a sign of life for this long is lost. 10 s. The membership notices much earlier; short
-    /// cuts leave the connections of those who come back.
+    /// Idle time after which a connection is lost. The failure detector reacts much earlier; this longer
+    /// timeout lets connections survive short partitions. Default: 10 s.
     pub idle_timeout: Duration,
-    /// A sign of life is sent after this much silence. 4 s: longer than members wait between probes, so that it costs
-    /// them nothing.
+    /// Idle time after which a keep-alive is sent. It is longer than the probe period, so probed connections
+    /// send none. Default: 4 s.
     pub keep_alive: Duration,
-    /// Bidirectional streams a peer may have open at once. 32; each costs every connection 75 bytes, used or not.
+    /// Maximum concurrent bidirectional streams per peer. Each costs every connection 75 bytes, used or not.
+    /// Default: 32.
     pub streams_max: u32,
-    /// Bytes a peer may send on one stream before we read them. 64 KiB.
+    /// Unread bytes that a peer may send on one stream. Default: 64 KiB.
     pub stream_window_bytes: u32,
-    /// Bytes a peer may send on all streams before we read them. 256 KiB.
+    /// Unread bytes that a peer may send on all streams together. Default: 256 KiB.
     pub receive_window_bytes: u32,
-    /// Bytes we keep for a peer until it acknowledges them. 256 KiB.
+    /// Unacknowledged bytes buffered for a peer. Default: 256 KiB.
     pub send_window_bytes: u32,
-    /// Datagrams kept until they are read; the oldest are dropped. 32 KiB.
+    /// Buffer for received datagrams; the oldest are dropped first. Default: 32 KiB.
     pub datagram_receive_bytes: usize,
-    /// Datagrams kept until they are sent; the oldest are dropped. 32 KiB.
+    /// Buffer for unsent datagrams; the oldest are dropped first. Default: 32 KiB.
     pub datagram_send_bytes: usize,
-    /// Accepted connections waiting for [`accept`](super::Transport::accept). 64.
+    /// Maximum connections waiting for [`accept`](super::Transport::accept). Default: 64.
     pub accept_queue_max: usize,
-    /// Longest wait for the last packets at [`close_all`](super::Transport::close_all). 2 s.
+    /// Maximum wait for the last packets in [`close_all`](super::Transport::close_all). Default: 2 s.
     pub close_deadline: Duration,
 }
 
@@ -76,10 +79,10 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// The same in quinn's terms.
+    /// Converts the limits to a quinn configuration.
     ///
     /// # Errors
-    /// The name of a value that QUIC cannot express.
+    /// Returns the name of a limit that QUIC cannot express.
     pub(super) fn quic(&self) -> Result<Arc<quinn::TransportConfig>, &'static str> {
         let idle_timeout = IdleTimeout::try_from(self.idle_timeout).map_err(|_| "idle_timeout")?;
         if self.keep_alive >= self.idle_timeout {
@@ -100,33 +103,33 @@ impl Limits {
     }
 }
 
-/// How to bind a [`Transport`](super::Transport).
+/// Configuration of a [`Transport`](super::Transport).
 #[derive(Debug, Clone)]
 pub struct TransportConfig {
     /// UDP address to listen on and to dial from; port 0 takes any free one.
     pub listen: SocketAddr,
-    /// When the present life of this member began: higher than in any earlier one. Peers hear it first of all.
+    /// Start time of this member's current life; higher than in any earlier life. Sent to peers in the hello.
     pub life: u64,
-    /// Time by which certificates are judged.
+    /// Clock used to validate certificates.
     pub clock: TrustClock,
     /// Members whose connections are accepted. Any by default.
     pub admits: Expected,
     /// Limits.
     pub limits: Limits,
-    /// Decides about those who want to join; without it they are refused.
+    /// Handler for join requests; without one they are refused.
     pub join: Option<Arc<dyn JoinHandler>>,
-    /// Decides about those who want a fresh certificate; without it they are refused.
+    /// Handler for renewal requests; without one they are refused.
     pub renew: Option<Arc<dyn RenewHandler>>,
-    /// Whom to trust; the authority of the credentials alone by default.
+    /// Trusted authorities and revocations. Defaults to the authority of the credentials.
     pub trust: Option<Trust>,
-    /// Gets each refusal once; when full, refusals are only counted.
+    /// Receives each refusal once. If the channel is full, refusals are only counted.
     pub refusals: Option<mpsc::Sender<Refusal>>,
-    /// Whether packets may be lost, delayed or cut off on purpose. Never by default.
+    /// True to allow fault injection (packet loss, delay and cuts). Off by default.
     pub faults: bool,
 }
 
 impl TransportConfig {
-    /// Listens on `listen`, everything else by default.
+    /// Creates a default configuration that listens on `listen`.
     #[must_use]
     pub fn new(listen: SocketAddr) -> Self {
         Self {

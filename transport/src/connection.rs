@@ -1,4 +1,4 @@
-//! A member at the other end.
+//! An authenticated connection to another member.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -24,10 +24,10 @@ use crate::identity::{ChainSummary, Expected, SpiffeId, TrustDomain};
 /// Label of the TLS exporter (RFC 8446 §7.5) that bindings are derived with.
 const BINDING_LABEL: &[u8] = b"EXPORTER-codeco-binding-1";
 
-/// The same for the tags of relayed packets.
+/// Exporter label for the tags of relayed packets.
 const TAG_LABEL: &[u8] = b"EXPORTER-codeco-relay-1";
 
-/// How a connection ended.
+/// The way in which a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectionEnd {
     /// We closed it.
@@ -36,9 +36,9 @@ pub enum ConnectionEnd {
     /// The peer closed it.
     #[error("closed by the peer ({reason}): {detail}")]
     ByPeer {
-        /// Its reason.
+        /// The peer's reason.
         reason: CloseReason,
-        /// What it added, cut to 200 characters.
+        /// The peer's message, truncated to 200 characters.
         detail: String,
     },
     /// No sign of life for the idle time-out.
@@ -51,7 +51,7 @@ pub enum ConnectionEnd {
     /// Anything else.
     #[error("connection failed: {detail}")]
     Failed {
-        /// What the transport said.
+        /// The transport's error message.
         detail: String,
     },
 }
@@ -71,7 +71,7 @@ impl From<ConnectionError> for ConnectionEnd {
     }
 }
 
-/// Why there is no stream.
+/// Error from opening a stream.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
     /// The connection is over.
@@ -87,7 +87,7 @@ pub enum StreamError {
     },
 }
 
-/// Why a datagram was not sent.
+/// Error from sending a datagram.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DatagramError {
     /// The connection is over.
@@ -96,9 +96,9 @@ pub enum DatagramError {
     /// Longer than fits into a packet on this path.
     #[error("a datagram of {len} bytes does not fit: at most {max} at the moment")]
     TooLong {
-        /// Its length.
+        /// Length of the datagram.
         len: usize,
-        /// The limit of this path, now.
+        /// The path's current limit.
         max: usize,
     },
 }
@@ -114,12 +114,12 @@ struct Inner {
     facts: PeerFacts,
     agreed: Agreed,
     binding: [u8; 16],
-    /// What the side that dialled shows with relayed packets, and what the other one does.
+    /// Relay tags of the dialling side and of the accepting side.
     tags: (Tag, Tag),
     dialled: bool,
     kind_deadline: Duration,
     meter: Arc<Meter>,
-    /// A stream whose first byte has not come yet. Kept here, so that `accept_bi` may be cancelled at any point.
+    /// A stream whose kind byte has not arrived yet. Stored here to make `accept_bi` cancel safe.
     unnamed: Mutex<Option<Unnamed>>,
 }
 
@@ -129,17 +129,17 @@ struct Unnamed {
     deadline: Instant,
 }
 
-/// What the peer's certificate says.
+/// The identity and chain from the peer's certificate.
 pub(super) struct PeerFacts {
     identity: Identity,
     pub(super) chain: ChainSummary,
 }
 
 impl PeerFacts {
-    /// Reads the certificate that TLS has verified; `None` if the peer showed none.
+    /// Reads the certificate that TLS has verified. Returns `None` if the peer presented none.
     ///
-    /// Name and expectation were checked during the handshake; checking them again here costs little, and means that
-    /// no mistake in a TLS configuration can hand out a wrong identity.
+    /// The handshake already checked the identity against `expected`. Checking again is cheap, and ensures
+    /// that a mistake in a TLS configuration cannot yield a wrong identity.
     pub(super) fn of(
         connection: &Connection,
         trust_domain: &TrustDomain,
@@ -161,7 +161,7 @@ impl PeerFacts {
 }
 
 impl PeerConnection {
-    /// `None` if TLS exports no keys, which it always does after a handshake.
+    /// Returns `None` if TLS cannot export keys, which does not happen after a completed handshake.
     pub(super) fn new(
         quic: Connection,
         facts: PeerFacts,
@@ -180,44 +180,44 @@ impl PeerConnection {
         Some(Self { inner: Arc::new(inner) })
     }
 
-    /// Who the peer is, by its certificate.
+    /// Returns the peer's identity, from its certificate.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.inner.facts.identity
     }
 
-    /// When the certificate ends that the peer showed at the handshake.
+    /// Returns the expiry of the certificate that the peer presented in the handshake.
     #[must_use]
     pub fn certificate_ends(&self) -> WallTime {
         self.inner.facts.chain.validity.not_after
     }
 
-    /// What the certificates say that the peer showed at the handshake.
+    /// Returns a summary of the chain that the peer presented in the handshake.
     #[must_use]
     pub fn chain(&self) -> &ChainSummary {
         &self.inner.facts.chain
     }
 
-    /// Where the peer is at the moment; changes when it moves.
+    /// Returns the peer's current address, which changes if the peer migrates.
     #[must_use]
     pub fn remote_addr(&self) -> SocketAddr {
         self.inner.quic.remote_address()
     }
 
-    /// Whether the peer is reached through a relay; [`remote_addr`](Self::remote_addr) means something in this process
-    /// only then.
+    /// Returns `true` if the peer is reached through a relay. [`remote_addr`](Self::remote_addr) is then a
+    /// virtual address, meaningful only in this process.
     #[must_use]
     pub fn is_relayed(&self) -> bool {
         super::relay::is_relayed(self.remote_addr())
     }
 
-    /// What we show with relayed packets, and what the peer does.
+    /// Returns our tag and the peer's tag for relayed packets.
     pub(super) fn relay_tags(&self) -> (Tag, Tag) {
         let (dialler, acceptor) = self.inner.tags;
         if self.inner.dialled { (dialler, acceptor) } else { (acceptor, dialler) }
     }
 
-    /// Our own address in the eyes of the peer, where the system tells.
+    /// Returns the local IP address that the peer sends to, if the system reports it.
     pub(super) fn local_ip(&self) -> Option<std::net::IpAddr> {
         self.inner.quic.local_ip()
     }
@@ -234,26 +234,26 @@ impl PeerConnection {
         self.inner.agreed.life
     }
 
-    /// Whether we dialled (and not the peer).
+    /// Returns `true` if this side dialled.
     #[must_use]
     pub fn is_dialled(&self) -> bool {
         self.inner.dialled
     }
 
-    /// Tells connections of this process apart; never used twice while both exist.
+    /// Returns an id that is unique among this process's existing connections.
     #[must_use]
     pub fn stable_id(&self) -> usize {
         self.inner.quic.stable_id()
     }
 
-    /// Sixteen bytes that both ends of this connection know and nobody else: ties other things, like an actor
-    /// session, to it (RFC 9266 in spirit).
+    /// Returns a 16-byte secret known only to both ends. It binds other state, such as an actor session, to
+    /// this connection (similar to RFC 9266).
     #[must_use]
     pub fn binding(&self) -> [u8; 16] {
         self.inner.binding
     }
 
-    /// More secret bytes that both ends derive alike from `label` and `context` (RFC 8446 §7.5).
+    /// Derives further secret bytes, equal at both ends, from `label` and `context` (RFC 8446 §7.5).
     ///
     /// # Errors
     /// [`ConnectionEnd::Failed`] if `output` is longer than TLS can export (8 KiB).
@@ -275,7 +275,7 @@ impl PeerConnection {
         self.inner.quic.rtt()
     }
 
-    /// What the transport has counted on this path.
+    /// Returns the path statistics.
     #[must_use]
     pub fn path(&self) -> PathSample {
         let stats = self.inner.quic.stats();
@@ -308,7 +308,7 @@ impl PeerConnection {
         }
     }
 
-    /// The next stream the peer opens. Streams of unknown kind are reset, counted and passed over.
+    /// Returns the next stream that the peer opens. Streams of unknown kind are reset, counted and skipped.
     ///
     /// Cancel safe. Several callers take turns.
     ///
@@ -335,7 +335,7 @@ impl PeerConnection {
                 },
                 Ok(Ok(_)) => "a stream ended before it said its kind".to_owned(),
                 Ok(Err(ReadError::ConnectionLost(e))) => return Err(e.into()),
-                // Reset by the peer itself: it thought better of it.
+                // The peer reset the stream itself.
                 Ok(Err(_)) => continue,
                 Err(_) => "a stream did not say its kind in time".to_owned(),
             };
@@ -343,7 +343,8 @@ impl PeerConnection {
         }
     }
 
-    /// Ends a stream of the peer's that is not acceptable; counted and reported. The connection goes on.
+    /// Resets an unacceptable stream from the peer, and counts and reports the refusal. The connection stays
+    /// open.
     pub fn refuse_stream(
         &self,
         mut send: SendStream,
@@ -352,19 +353,19 @@ impl PeerConnection {
         problem: &str,
     ) {
         let code = CloseReason::Refused(reason).code();
-        // Errors mean that the stream is over already.
+        // An error means that the stream has already ended.
         let _ = send.reset(code);
         let _ = receive.stop(code);
         self.note_refusal(reason, problem);
     }
 
-    /// Closes the connection because of what the peer sent; counted and reported.
+    /// Closes the connection because of bad input from the peer, and counts and reports the refusal.
     pub fn refuse(&self, reason: RefusalReason, problem: &str) {
         self.note_refusal(reason, problem);
         self.inner.quic.close(CloseReason::Refused(reason).code(), problem.as_bytes());
     }
 
-    /// Counts and reports something the peer sent and that is not taken. Stream and connection go on.
+    /// Counts and reports rejected input from the peer. The stream and the connection stay open.
     pub fn note_refusal(&self, reason: RefusalReason, problem: &str) {
         self.inner.meter.refuse(self.remote_addr(), reason, format!("{}: {problem}", self.identity()));
     }
@@ -410,8 +411,8 @@ impl PeerConnection {
         Ok(self.inner.quic.read_datagram().await?)
     }
 
-    /// Closes the connection now, telling the peer why. What was not acknowledged yet may be lost; a peer that is paused
-    /// just then may see [`ConnectionEnd::Forgotten`] instead of the reason.
+    /// Closes the connection now and sends the reason. Unacknowledged data may be lost. A peer that is paused
+    /// at that moment may see [`ConnectionEnd::Forgotten`] instead of the reason.
     pub fn close(&self, reason: CloseReason) {
         self.inner.quic.close(reason.code(), reason.to_string().as_bytes());
     }
@@ -421,7 +422,7 @@ impl PeerConnection {
         self.inner.quic.closed().await.into()
     }
 
-    /// How it ended, if it has.
+    /// Returns the reason why the connection ended, or `None` if it is open.
     #[must_use]
     pub fn end(&self) -> Option<ConnectionEnd> {
         self.inner.quic.close_reason().map(ConnectionEnd::from)

@@ -30,32 +30,32 @@ use crate::identity::{
     RenewRequest, TlsError, Trust, TrustClock, member_client_config, member_server_config,
 };
 
-/// A name TLS insists on; never sent, never looked at.
+/// Placeholder for the server name that TLS requires. Never sent or checked.
 pub(super) const SERVER_NAME: &str = "codeco";
 
-/// Why an endpoint could not be made.
+/// Error from binding an endpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// The socket.
+    /// Binding the socket failed.
     #[error("cannot listen on UDP {addr}: {source}")]
     Socket {
-        /// Address wanted.
+        /// The requested address.
         addr: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// TLS.
+    /// The TLS configuration failed.
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// A limit QUIC cannot express.
     #[error("the transport limit {name} cannot be used")]
     Limit {
-        /// Its name.
+        /// Name of the limit.
         name: &'static str,
     },
 }
 
-/// Why there is no connection. Nothing is left behind; dial again after a back-off.
+/// Error from dialling. No state is left behind; dial again after a back-off.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// The address cannot be dialled at all.
@@ -63,10 +63,10 @@ pub enum ConnectError {
     Local {
         /// Address dialled.
         addr: SocketAddr,
-        /// Why not.
+        /// Description of the problem.
         detail: String,
     },
-    /// Nobody answered in time.
+    /// No answer arrived in time.
     #[error("{addr} did not answer within {} ms", deadline.as_millis())]
     Timeout {
         /// Address dialled.
@@ -74,38 +74,38 @@ pub enum ConnectError {
         /// The time allowed.
         deadline: Duration,
     },
-    /// Whoever answered is not who we want.
+    /// The peer is not trusted, or is not the expected member.
     #[error("{addr} is not to be trusted ({reason}): {detail}")]
     NotTrusted {
         /// Address dialled.
         addr: SocketAddr,
-        /// Why.
+        /// The reason.
         reason: RefusalReason,
-        /// Particulars.
+        /// Human-readable details.
         detail: String,
     },
-    /// The peer does not want us.
+    /// The peer refused the connection.
     #[error("{addr} refused us ({reason}): {detail}")]
     Refused {
         /// Address dialled.
         addr: SocketAddr,
-        /// Why, as the peer says.
+        /// The reason given by the peer.
         reason: RefusalReason,
-        /// Particulars.
+        /// Human-readable details.
         detail: String,
     },
-    /// The connection broke before it was of use.
+    /// The connection broke before it was established.
     #[error("the connection to {addr} broke: {detail}")]
     Broken {
         /// Address dialled.
         addr: SocketAddr,
-        /// How.
+        /// Description of the failure.
         detail: String,
     },
 }
 
 impl ConnectError {
-    /// What an error of the handshake, or just after it, means for the side that dialled.
+    /// Classifies an error during or just after the handshake, for the dialling side.
     pub(super) fn of(addr: SocketAddr, error: &ConnectionError) -> Self {
         let detail = error.to_string();
         if let Some(reason) = RefusalReason::of_peers_close(error) {
@@ -120,7 +120,7 @@ impl ConnectError {
     }
 }
 
-/// What accepting and dialling share.
+/// State shared by the accept and dial paths.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) slot: Arc<CredentialsSlot>,
@@ -214,10 +214,10 @@ impl Transport {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Dials `addr`, which must turn out to be `expected`, and waits until it has accepted us.
+    /// Dials `addr`, verifies that the peer matches `expected`, and waits until it has accepted us.
     ///
     /// # Errors
-    /// [`ConnectError`]. A peer that is not to be trusted is also counted and reported as refused.
+    /// [`ConnectError`]. An untrusted peer is also counted and reported as a refusal.
     pub async fn connect(
         &self,
         addr: SocketAddr,
@@ -241,7 +241,8 @@ impl Transport {
         result
     }
 
-    /// Dials `addr`, which must turn out to be `expected`, for a fresh certificate. Works also if ours has expired.
+    /// Requests a new certificate from `addr`, which must match `expected`. Also works if our certificate has
+    /// expired.
     ///
     /// # Errors
     /// [`RenewError`].
@@ -313,8 +314,8 @@ impl Transport {
         self.inner.accepted.lock().await.recv().await
     }
 
-    /// New connections show `credentials` from now on; those that exist live on. The trust domain must be the same as
-    /// before.
+    /// Uses `credentials` for new connections; existing connections are unaffected. The trust domain must not
+    /// change.
     pub fn renew(&self, credentials: Credentials) {
         debug_assert_eq!(self.inner.shared.trust.domain(), credentials.trust_domain(), "kept for life");
         self.inner.shared.slot.set(credentials);
@@ -326,44 +327,44 @@ impl Transport {
         self.inner.shared.slot.get()
     }
 
-    /// Whom this endpoint trusts.
+    /// Returns the authorities and revocations that this endpoint uses.
     #[must_use]
     pub fn trust(&self) -> &Trust {
         &self.inner.shared.trust
     }
 
-    /// The time certificates are judged by.
+    /// Returns the clock used to validate certificates.
     #[must_use]
     pub fn clock(&self) -> &TrustClock {
         &self.inner.shared.clock
     }
 
-    /// The credentials that new connections show; they follow each renewal.
+    /// Returns the slot with the credentials for new connections, which each renewal updates.
     #[must_use]
     pub fn credentials_slot(&self) -> Arc<CredentialsSlot> {
         Arc::clone(&self.inner.shared.slot)
     }
 
-    /// Treats packets to and from `peers` badly for as long as `life`, or until healed.
+    /// Injects faults into packets to and from `peers`, for `life` or until `heal` is called.
     ///
     /// # Errors
-    /// [`ImpairError`]; also where faults are not enabled.
+    /// [`ImpairError`], also if faults are not enabled.
     pub fn impair(&self, peers: Peers, what: Impairment, life: Duration) -> Result<(), ImpairError> {
         self.inner.shared.impairments.add(peers, what, life)
     }
 
-    /// Ends all bad treatment; returns how many rules there were.
+    /// Removes all fault rules and returns their number.
     pub fn heal(&self) -> usize {
         self.inner.shared.impairments.heal()
     }
 
-    /// What is relayed here, and to us.
+    /// Returns the relay state of this endpoint.
     #[must_use]
     pub fn relaying(&self) -> &Relaying {
         &self.inner.shared.relaying
     }
 
-    /// Who we are.
+    /// Returns this member's identity.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.inner.shared.slot.get().identity().clone()
@@ -372,7 +373,7 @@ impl Transport {
     /// The address we listen on, with the real port.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Returns the operating system's error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.inner.endpoint.local_addr()
     }
@@ -389,8 +390,8 @@ impl Transport {
         self.inner.shared.meter.snapshot()
     }
 
-    /// Closes every connection, telling each peer why, and waits until that is sent or the deadline has passed.
-    /// Returns whether all of it was sent. The transport is of no use afterwards.
+    /// Closes every connection with `reason`, and waits until the close frames are sent or the deadline has
+    /// passed. Returns `true` if all were sent. The transport cannot be used afterwards.
     pub async fn close_all(&self, reason: CloseReason) -> bool {
         let Inner { endpoint, shared, .. } = &*self.inner;
         endpoint.close(reason.code(), reason.to_string().as_bytes());
@@ -404,8 +405,8 @@ impl fmt::Debug for Transport {
     }
 }
 
-/// `reset_key` stays the same over restarts. So a process that was killed can tell its peers, once it is back at its
-/// address, that their connections are gone, and they need not wait for the idle time-out.
+/// Opens the endpoint. `reset_key` is stable across restarts, so a restarted process can send stateless
+/// resets for its old connections. Its peers then need not wait for the idle timeout.
 fn open(
     addr: SocketAddr,
     server: quinn::ServerConfig,

@@ -23,7 +23,8 @@ pub async fn write_frame<M: WireMessage>(
     }
 }
 
-/// Receives one frame within `deadline`. Memory for the message is taken only once the envelope has passed.
+/// Receives one frame within `deadline`. Memory for the message is allocated only after the envelope is
+/// validated.
 ///
 /// # Errors
 /// Every [`WireError`]; [`WireError::Ended`] if the peer finished the stream between two frames.

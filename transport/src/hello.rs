@@ -1,5 +1,5 @@
-//! The first exchange of a connection: proves that both sides were accepted, settles the protocol version, and says which
-//! life of each member speaks.
+//! The hello, a connection's first exchange. It proves that both sides were accepted, negotiates the protocol
+//! version, and identifies each member's current life.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use super::refusal::RefusalReason;
 use super::stream::StreamKind;
 use crate::frames::{read_frame, write_frame};
 
-/// Oldest protocol version spoken here.
+/// Oldest supported protocol version.
 pub const PROTOCOL_MIN: u16 = 2;
 
-/// Newest protocol version spoken here.
+/// Newest supported protocol version.
 pub const PROTOCOL_MAX: u16 = 2;
 
 /// First message, from the side that dialled.
@@ -31,7 +31,7 @@ impl WireMessage for Hello {
     codeco_protocol::codec!();
 }
 
-/// Answer: you are accepted, and we speak this version.
+/// The answer to `Hello`: confirms acceptance and names the chosen version.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 struct Welcome {
     protocol: u16,
@@ -55,16 +55,16 @@ impl WireMessage for Life {
     codeco_protocol::codec!();
 }
 
-/// What was agreed on.
+/// The outcome of the hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Agreed {
-    /// The version both speak.
+    /// The negotiated protocol version.
     pub(super) protocol: u16,
     /// Start of the peer's life.
     pub(super) life: u64,
 }
 
-/// Why there was no hello.
+/// Error from the hello exchange.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HelloError {
     #[error("the connection ended during the hello: {0}")]
@@ -90,7 +90,7 @@ impl HelloError {
     }
 }
 
-/// What a message that could not be received says about its sender.
+/// Maps a receive error to a refusal reason.
 pub(super) fn reason_of_wire(error: &WireError) -> RefusalReason {
     RefusalReason::of_message(error).unwrap_or(match error {
         WireError::Deadline { .. } => RefusalReason::HandshakeTimeout,
@@ -98,7 +98,7 @@ pub(super) fn reason_of_wire(error: &WireError) -> RefusalReason {
     })
 }
 
-/// See [`crate::hostile`]. Whether `frame` is a part of this exchange.
+/// Returns `true` if `frame` decodes as a message of this exchange. See [`crate::hostile`].
 #[must_use]
 pub fn hello(frame: &[u8]) -> bool {
     wire::decode::<Hello>(frame).is_ok()
@@ -106,7 +106,7 @@ pub fn hello(frame: &[u8]) -> bool {
         || wire::decode::<Life>(frame).is_ok()
 }
 
-/// Says hello and waits for the answer, which proves that the peer accepted us. `life` is our own.
+/// Sends the hello and waits for the answer, which proves that the peer accepted us. `life` is our own.
 pub(super) async fn say(
     connection: &Connection,
     life: u64,
@@ -118,7 +118,7 @@ pub(super) async fn say(
     write_frame(&mut send, &hello, deadline).await?;
     // A peer that refuses our versions stops reading; the read below reports the reason.
     let _ = write_frame(&mut send, &Life { began: life }, deadline).await;
-    // An error here means that the peer has reset the stream; reading tells more.
+    // An error here means that the peer has reset the stream; the read below reports the details.
     let _ = send.finish();
     let Welcome { protocol } = read_frame(&mut receive, deadline).await?;
     if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&protocol) {
@@ -158,7 +158,7 @@ pub(super) async fn write_kind(send: &mut quinn::SendStream, kind: StreamKind) -
         .map_err(|e| WireError::Stream { kind: u16::from(kind.byte()), detail: e.to_string() })
 }
 
-/// Reads the byte a stream starts with; `None` if nobody knows it or there is none.
+/// Reads a stream's kind byte. Returns `None` if it is unknown or missing.
 pub(super) async fn read_kind(receive: &mut quinn::RecvStream) -> Result<Option<StreamKind>, WireError> {
     let mut first = [0; 1];
     match receive.read(&mut first).await {

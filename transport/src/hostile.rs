@@ -1,13 +1,13 @@
-//! What private readers of this crate make of arbitrary bytes: doors for `codeco-fuzz`, and for nobody else.
+//! Fuzzing entry points for this crate's private parsers. For `codeco-fuzz` only.
 
 pub use crate::hello::hello;
 use crate::identity::TokenBook;
 pub use crate::relay::hostile::{relayed, relayed_sample};
 
-/// Reads a file of join tokens; the text says what is wrong with it.
+/// Parses a join token file and returns the number of tokens.
 ///
 /// # Errors
-/// What is wrong.
+/// Returns a description of the parse error.
 pub fn token_book(content: &[u8]) -> Result<usize, String> {
     TokenBook::read(content)
 }

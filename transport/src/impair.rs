@@ -1,5 +1,5 @@
-//! What a bad network does to packets, done on purpose: cuts, loss, delay. For drills and tests; a process that was not
-//! started with faults enabled has none of it, and pays nothing.
+//! Network fault injection for drills and tests: cuts, loss and delay. It has no effect and no cost unless
+//! the process was started with faults enabled.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,45 +11,45 @@ use codeco_protocol::units::Micros;
 use quinn::AsyncUdpSocket;
 use quinn::udp::Transmit;
 
-/// Most rules at once.
+/// Maximum number of active rules.
 pub(super) const RULES_MAX: usize = 64;
-/// Most addresses in one rule.
+/// Maximum number of addresses in one rule.
 pub(super) const ADDRESSES_MAX: usize = 1_024;
 /// Longest delay, jitter included.
 pub const DELAY_MAX: Micros = Micros::from_secs(10);
-/// Longest life of a rule: a drill that nobody ends, ends by itself.
+/// Maximum lifetime of a rule, so that a forgotten drill ends by itself.
 pub const RULE_LIFE_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// Most packets waiting for their delay to pass; what is more is lost, as in a router.
+/// Maximum number of delayed packets. Further packets are dropped, as in a router.
 const WAITING_MAX: usize = 16_384;
 const MILLION: u32 = 1_000_000;
 
-/// To whom a rule applies.
+/// The peers that a rule applies to.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Peers {
-    /// To everybody.
+    /// All peers.
     All,
-    /// To these addresses.
+    /// Only these addresses.
     Only(Vec<SocketAddr>),
-    /// To everybody but these addresses.
+    /// All peers except these addresses.
     AllBut(Vec<SocketAddr>),
 }
 
-/// What happens to the packets between this process and its peers.
+/// The faults applied to packets between this process and its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Impairment {
-    /// Nothing comes in.
+    /// True to drop all incoming packets.
     pub cut_inbound: bool,
-    /// Nothing goes out.
+    /// True to drop all outgoing packets.
     pub cut_outbound: bool,
-    /// Of a million packets, in each direction, so many are lost.
+    /// Packets lost per million, in each direction.
     pub loss_per_million: u32,
-    /// What goes out is late by this.
+    /// Delay added to outgoing packets.
     pub delay: Micros,
-    /// And by up to this more, so that packets overtake each other.
+    /// Maximum random extra delay, which reorders packets.
     pub jitter: Micros,
 }
 
-/// Why a rule was not taken. Nothing has changed.
+/// The reason why a rule was rejected. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ImpairError {
     /// The process was not started with faults enabled.
@@ -58,11 +58,11 @@ pub enum ImpairError {
     /// A value out of its range.
     #[error("{field}: found {found}, expected {expected}")]
     Invalid {
-        /// Its name.
+        /// Name of the field.
         field: &'static str,
-        /// Its value.
+        /// The value found.
         found: String,
-        /// What would do.
+        /// Description of a valid value.
         expected: String,
     },
 }
@@ -77,7 +77,7 @@ impl Impairment {
         jitter: Micros(0),
     };
 
-    /// Whether a rule of this kind would be taken where faults are enabled.
+    /// Validates a rule, regardless of whether faults are enabled.
     ///
     /// # Errors
     /// [`ImpairError::Invalid`].
@@ -124,7 +124,7 @@ struct Rule {
     until: Instant,
 }
 
-/// What is to become of one packet.
+/// The action to take on one packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Passes,
@@ -171,7 +171,8 @@ pub(super) struct Impairments {
 }
 
 impl Impairments {
-    /// No rules yet; none will ever be taken unless `enabled`. The seed chooses which packets are lost.
+    /// Creates an empty rule set, which accepts rules only if `enabled`. `seed` determines which packets are
+    /// lost.
     pub(super) fn new(enabled: bool, seed: u64) -> Arc<Self> {
         Arc::new(Self {
             enabled,
@@ -208,7 +209,7 @@ impl Impairments {
         Ok(())
     }
 
-    /// Drops all rules; returns how many there were.
+    /// Removes all rules and returns their number.
     pub(super) fn heal(&self) -> usize {
         let mut state = self.state();
         self.any.store(false, Ordering::Release);
@@ -228,17 +229,18 @@ impl Impairments {
         fate
     }
 
-    /// Whether what has come from `peer` is to be thrown away.
+    /// Returns `true` if a packet from `peer` should be dropped.
     pub(super) fn loses(&self, peer: SocketAddr) -> bool {
         self.fate(peer, Direction::In) == Fate::Lost
     }
 
-    /// Whether what goes to `peer` is to be thrown away.
+    /// Returns `true` if a packet to `peer` should be dropped.
     pub(super) fn loses_outbound(&self, peer: SocketAddr) -> bool {
         self.fate(peer, Direction::Out) == Fate::Lost
     }
 
-    /// Whether this was taken care of: lost, or to be sent later. Call it inside a tokio runtime.
+    /// Drops or delays an outgoing packet if a rule requires it, and then returns `true`. Must be called
+    /// inside a tokio runtime.
     pub(super) fn takes(&self, socket: &Arc<dyn AsyncUdpSocket>, transmit: &Transmit<'_>) -> bool {
         let wait = match self.fate(transmit.destination, Direction::Out) {
             Fate::Passes => return false,
@@ -254,7 +256,7 @@ impl Impairments {
         let contents = contents.to_vec();
         tokio::spawn(async move {
             tokio::time::sleep(wait).await;
-            // A full socket loses it: QUIC repeats what matters.
+            // If the socket is full the packet is lost, and QUIC retransmits as needed.
             let _ =
                 socket.try_send(&Transmit { destination, ecn, segment_size, src_ip, contents: &contents });
             waiting.fetch_sub(1, Ordering::Relaxed);

@@ -20,36 +20,36 @@ use crate::identity::{
     KeyError, KeyHash, MemberKey, SpiffeId, TlsError, TrustClock, join_client_config,
 };
 
-/// How to join.
+/// Parameters for joining a fleet.
 #[derive(Debug, Clone)]
 pub struct JoinConfig {
     /// UDP address to dial from; port 0 takes any free one.
     pub bind: SocketAddr,
-    /// Who admits members.
+    /// Address of the issuer that admits members.
     pub issuer: SocketAddr,
-    /// The invitation.
+    /// The join token.
     pub token: JoinToken,
-    /// Time by which the issuer's certificate is judged.
+    /// Clock used to validate the issuer's certificate.
     pub clock: TrustClock,
-    /// Time for all of it.
+    /// Deadline for the whole join.
     pub deadline: Duration,
 }
 
-/// Why somebody did not become a member.
+/// Error from joining a fleet.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The local socket.
+    /// Binding the local socket failed.
     #[error("cannot use UDP {addr}: {source}")]
     Socket {
-        /// Address wanted.
+        /// The requested address.
         addr: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// The local key.
+    /// Using the local key failed.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// TLS.
+    /// The TLS configuration failed.
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The issuer was not reached, or is not the one the token names.
@@ -60,10 +60,10 @@ pub enum JoinError {
     Exchange {
         /// The issuer.
         issuer: SocketAddr,
-        /// What went wrong.
+        /// The underlying error.
         source: WireError,
     },
-    /// The issuer said no.
+    /// The issuer refused the request.
     #[error("{issuer} refused to admit us: {refusal}")]
     Refused {
         /// The issuer.
@@ -71,15 +71,16 @@ pub enum JoinError {
         /// Its reason.
         refusal: JoinRefusal,
     },
-    /// The issuer's answer is of no use.
+    /// The issuer's certificate grant is unusable.
     #[error("{issuer} admitted us with a certificate that cannot be used: {detail}")]
     BadGrant {
         /// The issuer.
         issuer: SocketAddr,
-        /// Why not.
+        /// Description of the problem.
         detail: String,
     },
-    /// Not done in time. The token may have been used, for this key: it can be shown again for a quarter of an hour.
+    /// The join timed out. The token may have been redeemed for this key; it can be retried with the same key
+    /// for 15 minutes.
     #[error("{issuer} did not admit us within {} ms; try again with the same state soon, or create another token", deadline.as_millis())]
     Timeout {
         /// The issuer.
@@ -89,10 +90,9 @@ pub enum JoinError {
     },
 }
 
-/// Becomes a member: shows the token to the issuer and gets a certificate for `key`.
+/// Joins a fleet: presents the token to the issuer and gets a certificate for `key`.
 ///
-/// The issuer must be a hub with a certificate from the authority whose key the token names; the secret is sent to
-/// nobody else.
+/// The token's secret is only sent to a hub whose certificate comes from the authority that the token pins.
 ///
 /// # Errors
 /// [`JoinError`].
@@ -100,7 +100,7 @@ pub async fn join_fleet(config: &JoinConfig, key: &MemberKey) -> Result<Credenti
     join_or_found(config, key).await.map(|(credentials, _)| credentials)
 }
 
-/// The same; also says whether this member founds the electorate of its cluster.
+/// Like `join_fleet`, but also returns `true` if this member founds its cluster's electorate.
 ///
 /// # Errors
 /// [`JoinError`].
@@ -112,7 +112,7 @@ pub async fn join_or_found(config: &JoinConfig, key: &MemberKey) -> Result<(Cred
     let done = CloseReason::JoinDone;
     endpoint.close(done.code(), done.to_string().as_bytes());
     let reply = result.map_err(|_| JoinError::Timeout { issuer, deadline })??;
-    // Lets the issuer know that its answer came through. It is no harm if it does not learn that.
+    // Best effort: let the issuer know that its answer arrived.
     let _ = timeout(Limits::default().close_deadline.min(deadline), endpoint.wait_idle()).await;
     let founds = matches!(reply, JoinReply::Founder(_));
     match reply {
@@ -161,7 +161,7 @@ async fn exchange(endpoint: &Endpoint, config: &JoinConfig, key: &MemberKey) -> 
     })
 }
 
-/// The issuer's side: one request, one answer. `Err` is a reason to close the connection.
+/// Serves one join request on the issuer's side. On `Err`, the caller closes the connection.
 pub(super) async fn serve(connection: &Connection, shared: &Shared) -> Result<(), (RefusalReason, String)> {
     let peer = connection.remote_address();
     let deadline = shared.limits.handshake_deadline;
@@ -200,9 +200,9 @@ pub(super) async fn serve(connection: &Connection, shared: &Shared) -> Result<()
     Ok(())
 }
 
-/// Keeps the connection until the joining side has its answer and closes, for a while.
+/// Keeps the connection open until the joining side has read its answer and closed, or until the deadline.
 pub(super) async fn linger(connection: &Connection, shared: &Shared) {
-    // That it is late is no refusal: all is said.
+    // A timeout here is not a refusal: the exchange is complete.
     let _ = timeout(shared.limits.close_deadline, connection.closed()).await;
     connection.close(CloseReason::JoinDone.code(), b"");
 }

@@ -1,30 +1,32 @@
 //! QUIC between members: one UDP port and one endpoint per process, which dials and accepts.
 //!
-//! Every connection is mutually authenticated before anybody sees it: [`Transport::connect`] and
-//! [`Transport::accept`] hand out [`PeerConnection`]s whose identity comes from a verified certificate, and only
-//! after both sides have spoken. (In TLS 1.3 the dialling side finishes first; it learns that its certificate was
-//! refused only from the silence or the error that follows. So the first answer of the peer is the proof.) The same
-//! port also serves those who have no certificate yet, under an application protocol of its own: [`join_fleet`].
+//! Every connection is mutually authenticated before the caller sees it. [`Transport::connect`] and
+//! [`Transport::accept`] return [`PeerConnection`]s whose identity comes from a verified certificate, and
+//! only after the hello exchange. The hello is needed because in TLS 1.3 the client finishes first and learns
+//! of a rejected certificate only afterwards; the peer's first answer proves acceptance.
 //!
-//! Streams start with one byte that says what they are for ([`StreamKind`]). Everything refused is counted by reason
-//! ([`TransportStats`]) and reported once ([`Refusal`]), and disturbs nothing else.
+//! The same port also serves clients without a certificate, under a separate application protocol:
+//! [`join_fleet`].
+//!
+//! Each stream starts with one byte that identifies its purpose ([`StreamKind`]). Every refusal is counted by
+//! reason ([`TransportStats`]) and reported once ([`Refusal`]), and affects nothing else.
 //!
 //! | file | concept |
 //! |---|---|
 //! | `config` | limits, with defaults, reasons and cost |
 //! | `endpoint` | bind, dial, close |
-//! | `accept` | from a first packet to a member, or to a refusal |
+//! | `accept` | from an incoming packet to a connection or a refusal |
 //! | `hello` | the first exchange of a connection |
-//! | `connection` | a member at the other end |
+//! | `connection` | an authenticated connection to a member |
 //! | `join` | both sides of joining |
-//! | `renew` | both sides of getting a fresh certificate |
+//! | `renew` | both sides of certificate renewal |
 //! | `refusal` | reasons, counters, reports |
-//! | `close` | why connections end |
-//! | `socket` | tells garbage from QUIC before quinn sees it |
-//! | `impair` | a bad network on purpose, for drills and tests |
-//! | `backoff` | when to dial again |
-//! | `relay` | packets of members that cannot dial each other |
-//! | `reach` | whether UDP gets to a port and back |
+//! | `close` | reasons for closing a connection |
+//! | `socket` | filters non-QUIC datagrams before quinn sees them |
+//! | `impair` | fault injection for drills and tests |
+//! | `backoff` | exponential back-off for redialling |
+//! | `relay` | relaying for members that cannot dial each other |
+//! | `reach` | a UDP reachability check |
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod accept;

@@ -1,5 +1,6 @@
-//! Whether UDP reaches a QUIC port and comes back, asked without a certificate: a packet of a version that nobody speaks
-//! must be answered with the versions that are spoken (RFC 9000 §6; the form of both is fixed for all versions, RFC 8999).
+//! A UDP reachability check for a QUIC port that needs no certificate. It sends a packet with an unsupported
+//! version, which the server must answer with version negotiation (RFC 9000 §6). Both packet formats are
+//! version-independent (RFC 8999).
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,27 +9,27 @@ use std::time::{Duration, Instant};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-/// A version reserved for this very purpose (RFC 9000 §15).
+/// A version reserved for forcing version negotiation (RFC 9000 §15).
 pub(super) const VERSION_OF_NOBODY: u32 = 0x1a2a_3a4a;
 /// Smallest datagram that must be answered.
 const DATAGRAM_LEN: usize = 1_200;
-/// Length of the connection ids made up.
+/// Length of the random connection ids.
 const CID_LEN: usize = 8;
-/// Datagrams sent before it is given up.
+/// Number of datagrams sent before giving up.
 const TRIES: u32 = 3;
 
-/// Why nothing came back.
+/// The reason why the check failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReachError {
-    /// The machine at that address has no such port, and says so.
+    /// The host reports that the port is closed.
     #[error("nobody listens there: the port is closed")]
     Closed,
     /// Nothing came back.
     #[error("{sent} datagrams were sent and none was answered within {} ms", within.as_millis())]
     Unanswered {
-        /// How many.
+        /// Number of datagrams sent.
         sent: u32,
-        /// In what time.
+        /// The time allowed.
         within: Duration,
     },
     /// Nothing could be sent.
@@ -36,7 +37,7 @@ pub enum ReachError {
     Local(#[from] io::Error),
 }
 
-/// Asks whoever is at `address` for a sign of life, within about `within`. Returns the round trip.
+/// Probes `address` for about `within`, and returns the round-trip time.
 ///
 /// # Errors
 /// [`ReachError`].
@@ -63,7 +64,7 @@ pub async fn reach(address: SocketAddr, within: Duration) -> Result<Duration, Re
         {
             match received {
                 Ok(len) if is_answer(&answer[..len], &ids) => return Ok(asked.elapsed()),
-                // Something else that came from there.
+                // Ignore unrelated datagrams.
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                     return Err(ReachError::Closed);
@@ -75,7 +76,7 @@ pub async fn reach(address: SocketAddr, within: Duration) -> Result<Duration, Re
     Err(ReachError::Unanswered { sent: TRIES, within })
 }
 
-/// A long header of that version with both ids, and nothing else.
+/// Builds the probe: a long header with the reserved version and both ids, padded with zeros.
 fn question(ids: &[u8; 2 * CID_LEN]) -> Vec<u8> {
     let mut datagram = vec![0xc0];
     datagram.extend(VERSION_OF_NOBODY.to_be_bytes());
@@ -87,7 +88,7 @@ fn question(ids: &[u8; 2 * CID_LEN]) -> Vec<u8> {
     datagram
 }
 
-/// A version negotiation packet repeats both ids, the other way round (RFC 8999 §6).
+/// Returns `true` for a version negotiation packet that echoes both ids, swapped (RFC 8999 §6).
 fn is_answer(datagram: &[u8], ids: &[u8; 2 * CID_LEN]) -> bool {
     let (ours, theirs) = ids.split_at(CID_LEN);
     let mut expected = vec![0, 0, 0, 0, 8];

@@ -1,4 +1,4 @@
-//! What was refused, and why: counters, and reports for the log.
+//! Refusals: their reasons, counters, and reports for the log.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,7 +13,8 @@ use crate::identity::JoinRefusalCode;
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// Why somebody was refused. The texts are stable: metrics and logs use them as labels.
+        /// The reason why a peer or its input was refused. The strings are stable: metrics and logs use them
+        /// as labels.
         ///
         /// The order is part of the wire format (close codes): append only.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,19 +38,19 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// A member must show a certificate.
+    /// A member presented no certificate.
     NoCertificate = "no_certificate",
     /// The certificate comes from another authority.
     ForeignCa = "foreign_ca",
     /// The certificate is not valid now.
     CertificateExpired = "certificate_expired",
-    /// The certificate is genuine, but of another name, role or trust domain than is wanted here.
+    /// The certificate is genuine, but its name, role or trust domain is not the expected one.
     WrongIdentity = "wrong_identity",
     /// The certificate cannot be read or used.
     BadCertificate = "bad_certificate",
     /// No protocol version in common.
     NoCommonProtocol = "no_common_protocol",
-    /// Nobody knows the join token.
+    /// The join token is unknown.
     TokenUnknown = "token_unknown",
     /// The join token was used before.
     TokenUsed = "token_used",
@@ -65,7 +66,7 @@ reasons! {
     Oversized = "oversized",
     /// A message cannot be understood.
     Malformed = "malformed",
-    /// A stream of a kind nobody knows.
+    /// A stream has an unknown kind.
     UnknownStreamKind = "unknown_stream_kind",
     /// The handshake, the hello or the request did not come in time.
     HandshakeTimeout = "handshake_timeout",
@@ -73,17 +74,17 @@ reasons! {
     HandshakeFailed = "handshake_failed",
     /// The other side ended the handshake.
     EndedByPeer = "ended_by_peer",
-    /// As many connections as allowed are open.
+    /// The connection limit is reached.
     TooManyConnections = "too_many_connections",
-    /// As many handshakes as allowed are under way.
+    /// The limit of concurrent handshakes is reached.
     TooManyHandshakes = "too_many_handshakes",
     /// A datagram that belongs to no connection and cannot start one.
     UnknownDatagram = "unknown_datagram",
     /// The certificate, or the member, was revoked.
     Revoked = "revoked",
-    /// More arrives than a member may send.
+    /// A member exceeded its rate limit.
     Flood = "flood",
-    /// Facts of others that these have not signed, or that contradict what is known to be theirs.
+    /// Forwarded facts that their owner did not sign, or that contradict the owner's known facts.
     Forged = "forged",
     /// Another process with the same identity has begun a later life.
     Superseded = "superseded",
@@ -98,7 +99,7 @@ impl RefusalReason {
         self as usize
     }
 
-    /// What a message that could not be received says about its sender; `None` if its stream just ended, or was silent.
+    /// Maps a receive error to a refusal reason. Returns `None` if the stream just ended or timed out.
     #[must_use]
     pub fn of_message(error: &WireError) -> Option<Self> {
         match error {
@@ -113,7 +114,7 @@ impl RefusalReason {
         }
     }
 
-    /// What a failed handshake says about the peer, seen from our side.
+    /// Maps a handshake error on our side to a refusal reason.
     pub(super) fn of_handshake(error: &ConnectionError) -> Self {
         match error {
             ConnectionError::TransportError(e) => Self::of_alert(e.code),
@@ -126,7 +127,7 @@ impl RefusalReason {
         }
     }
 
-    /// What the peer holds against us, if it said so.
+    /// Returns the reason for which the peer refused us, if it sent one.
     pub(super) fn of_peers_close(error: &ConnectionError) -> Option<Self> {
         match error {
             ConnectionError::ConnectionClosed(close) => Some(Self::of_alert(close.error_code)),
@@ -138,8 +139,8 @@ impl RefusalReason {
         }
     }
 
-    /// QUIC carries TLS alerts as 0x100 + alert (RFC 9001 §4.8); the alerts are those of RFC 8446 §6.2. The verifiers
-    /// in `identity` answer with 46 where rustls has no alert of its own: the name is not wanted.
+    /// QUIC carries TLS alerts (RFC 8446 §6.2) as 0x100 + alert (RFC 9001 §4.8). The verifiers in `identity`
+    /// report an unexpected identity as alert 46, because rustls has no specific alert for it.
     fn of_alert(code: TransportErrorCode) -> Self {
         match u64::from(code) {
             0x02 => Self::TooManyConnections,
@@ -177,11 +178,11 @@ impl From<JoinRefusalCode> for RefusalReason {
 /// One refusal, for the log and for events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// Who was refused.
+    /// Address of the refused peer.
     pub peer: SocketAddr,
-    /// Why.
+    /// The reason.
     pub reason: RefusalReason,
-    /// Particulars, for people.
+    /// Human-readable details.
     pub detail: String,
 }
 
@@ -201,7 +202,7 @@ pub struct TransportStats {
     pub dialled: u64,
     /// New members admitted.
     pub joined: u64,
-    /// Fresh certificates given to members.
+    /// Certificates renewed for members.
     pub renewed: u64,
     /// Unvalidated addresses asked to come back with a token (QUIC Retry).
     pub retries: u64,
@@ -222,7 +223,7 @@ impl TransportStats {
     }
 }
 
-/// The living counters behind [`TransportStats`], and the way to whoever logs.
+/// The live counters behind [`TransportStats`], and the channel for refusal reports.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     refused: [AtomicU64; COUNT],
@@ -246,12 +247,12 @@ impl Meter {
         self.report(Refusal { peer, reason, detail: detail.into() });
     }
 
-    /// Counts a datagram that makes no sense. They cost a sender nothing, so only the 1st, 2nd, 4th, 8th … is reported.
+    /// Counts an invalid datagram. These are cheap to send, so only the 1st, 2nd, 4th, 8th … is reported.
     pub(super) fn garbage(&self, peer: SocketAddr) {
         let reason = RefusalReason::UnknownDatagram;
         let count = self.count(reason);
         if count.is_power_of_two() {
-            // The same words each time, so that an event counts the reports instead of repeating them.
+            // Keep the text constant, so that the reports are aggregated into one event.
             let detail = "datagrams that belong to no connection and cannot start one (told at every doubling; \
                           the metrics count each)";
             self.report(Refusal { peer, reason, detail: detail.to_owned() });

@@ -1,6 +1,7 @@
-//! Fresh certificates: both sides of the application protocol `codeco-renew/1`.
+//! Certificate renewal: both sides of the application protocol `codeco-renew/1`.
 //!
-//! It has a protocol of its own because it is the one thing that a member with an expired certificate may still do.
+//! Renewal has its own protocol because it is the only thing that a member with an expired certificate may
+//! do.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -18,10 +19,10 @@ use super::stream::StreamKind;
 use crate::frames::{read_frame, write_frame};
 use crate::identity::{Asker, RenewGrant, RenewReply, RenewRequest};
 
-/// Why there is no fresh certificate.
+/// Error from renewing a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum RenewError {
-    /// Nobody who may give one was reached.
+    /// Connecting to the issuer failed.
     #[error(transparent)]
     Connect(#[from] super::ConnectError),
     /// The exchange failed.
@@ -29,10 +30,10 @@ pub enum RenewError {
     Exchange {
         /// Address dialled.
         addr: SocketAddr,
-        /// What went wrong.
+        /// The underlying error.
         source: WireError,
     },
-    /// The other side said no.
+    /// The issuer refused the request.
     #[error("{addr} gives no certificate: {why}")]
     Refused {
         /// Address dialled.
@@ -42,7 +43,7 @@ pub enum RenewError {
     },
 }
 
-/// The asking side, on a connection whose peer has been verified.
+/// Requests a certificate over a connection whose peer has been verified.
 pub(super) async fn ask(
     connection: &Connection,
     addr: SocketAddr,
@@ -55,7 +56,7 @@ pub(super) async fn ask(
     let sent = async {
         write_kind(&mut send, StreamKind::Renew).await?;
         write_frame(&mut send, request, deadline).await?;
-        // An error here means that the peer has reset the stream; reading tells more.
+        // An error here means that the peer has reset the stream; the read below reports the details.
         let _ = send.finish();
         read_frame::<RenewReply>(&mut receive, deadline).await
     };
@@ -70,7 +71,7 @@ pub(super) async fn ask(
     }
 }
 
-/// The other side: one request, one answer. `Err` is a reason to close the connection.
+/// Serves one renewal request. On `Err`, the caller closes the connection.
 pub(super) async fn serve(
     connection: &Connection,
     shared: &Shared,
@@ -99,7 +100,7 @@ pub(super) async fn serve(
     };
     write_frame(&mut send, &reply, deadline).await.map_err(bad_wire)?;
     let _ = send.finish();
-    // Until the other side has its answer and closes; that it is late is no refusal.
+    // Wait until the peer has read its answer and closed. A timeout here is not a refusal.
     let _ = timeout(shared.limits.close_deadline, connection.closed()).await;
     connection.close(CloseReason::Unneeded.code(), b"");
     Ok(())

@@ -1,4 +1,4 @@
-//! Tells garbage from QUIC before quinn sees it, so that it can be counted and costs nothing more.
+//! A UDP socket wrapper that counts and drops non-QUIC datagrams before quinn sees them.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -23,7 +23,8 @@ const CID_LEN: usize = NONCE_LEN + TAG_LEN;
 /// QUIC version 1 (RFC 9000 §15), and 0 for version negotiation packets.
 const KNOWN_VERSIONS: [u32; 2] = [1, 0];
 
-/// Makes connection ids that can be recognised: a nonce and a keyed tag of it. A filter, not a proof.
+/// Generates recognisable connection ids: a nonce and a keyed tag of it. The tag is a filter, not
+/// authentication.
 #[derive(Clone, Copy)]
 pub(super) struct CidMint {
     key: u128,
@@ -67,26 +68,27 @@ impl ConnectionIdGenerator for CidMint {
     }
 }
 
-/// Connection ids must not be guessed (RFC 9000 §5.1), but are no secrets: weak randomness is better than none.
+/// Fills `bytes` randomly. Connection ids must be unpredictable (RFC 9000 §5.1) but are not secrets, so a
+/// weak generator is an acceptable fallback.
 pub(super) fn fill_random(bytes: &mut [u8]) {
     if getrandom::fill(bytes).is_err() {
         fastrand::Rng::new().fill(bytes);
     }
 }
 
-/// What the first bytes of a datagram say about it.
+/// Classification of a datagram by its first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     /// Looks like a packet for us.
     Good,
-    /// No packet of a connection of ours, but perhaps a stateless reset, which looks like one of somebody else's; or
-    /// a version nobody here speaks. quinn decides.
+    /// Not for one of our connections, or of an unsupported version. It may be a stateless reset, which looks
+    /// like a packet of an unknown connection, so quinn decides.
     Unknown,
     /// No QUIC at all.
     Garbage,
 }
 
-/// Judges a datagram by RFC 9000 §17. The fixed bit is never greased here.
+/// Classifies a datagram according to RFC 9000 §17. The fixed bit is never greased here.
 fn judge(datagram: &[u8], mint: CidMint) -> Verdict {
     const LONG_HEADER: u8 = 0x80;
     const FIXED_BIT: u8 = 0x40;
@@ -94,7 +96,8 @@ fn judge(datagram: &[u8], mint: CidMint) -> Verdict {
         [first, v @ .., _] if first & LONG_HEADER != 0 && v.len() >= 4 => {
             let version = u32::from_be_bytes([v[0], v[1], v[2], v[3]]);
             if version == super::reach::VERSION_OF_NOBODY {
-                // Somebody asks whether UDP gets here. What quinn answers is shorter than the question.
+                // A reachability probe. quinn's answer is shorter than the probe, so there is no
+                // amplification.
                 Verdict::Good
             } else if !KNOWN_VERSIONS.contains(&version) {
                 Verdict::Unknown
@@ -115,7 +118,7 @@ fn judge(datagram: &[u8], mint: CidMint) -> Verdict {
     }
 }
 
-/// A UDP socket that counts what is not for us, and keeps garbage from quinn.
+/// A UDP socket that counts unexpected datagrams and keeps garbage from quinn.
 pub(super) struct FilteredSocket {
     inner: Arc<dyn AsyncUdpSocket>,
     mint: CidMint,
@@ -135,15 +138,15 @@ impl FilteredSocket {
         Self { inner, mint, meter, impairments, relaying }
     }
 
-    /// One entry may hold several datagrams of one sender, which the kernel joined. The entry is emptied only if all
-    /// of them are garbage; otherwise quinn drops the bad ones by itself.
+    /// Filters one receive entry, which may hold several datagrams of one sender coalesced by the kernel. The
+    /// entry is emptied only if all of them are garbage; otherwise quinn drops the bad ones itself.
     fn sift(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
         if self.impairments.loses(meta.addr) {
             meta.len = 0;
             return;
         }
         if relay::is_relayed(meta.addr) {
-            // No packet comes from such an address but by our own doing.
+            // Only this process creates packets with virtual source addresses, so this one is spoofed.
             self.meter.garbage(meta.addr);
             meta.len = 0;
             return;
@@ -151,7 +154,8 @@ impl FilteredSocket {
         let mut any = false;
         for datagram in buffer[..meta.len].chunks_mut(meta.stride.max(1)) {
             if datagram.first() == Some(&relay::MARKER) {
-                // Where it stands between others, quinn drops it, as it lacks the fixed bit.
+                // If the entry is passed on for its other datagrams, quinn drops this one because it lacks
+                // the fixed bit.
                 self.receive_relayed(datagram, meta);
                 continue;
             }
@@ -166,15 +170,15 @@ impl FilteredSocket {
         }
     }
 
-    /// Passes a relayed packet on, as it is but for its header, or keeps its inner part for quinn. Marks of congestion
-    /// on the way to the relay stay for the receiver.
+    /// Forwards a relayed packet with a new header, or queues its inner part for quinn. ECN marks from the
+    /// path to the relay are preserved for the receiver.
     fn receive_relayed(&self, datagram: &mut [u8], meta: &RecvMeta) {
         match self.relaying.incoming(meta.addr, datagram) {
             Err(Dropped { reason: RelayDrop::Malformed | RelayDrop::UnknownSender, .. }) => {
                 self.meter.garbage(meta.addr);
             }
             Err(Dropped { reason: RelayDrop::OverBudget, so_far }) if so_far.is_power_of_two() => {
-                // The same words each time, so that an event counts the reports instead of repeating them.
+                // Keep the text constant, so that the reports are aggregated into one event.
                 let detail = "more packets than are relayed for one member (told at every doubling)";
                 self.meter.refuse(meta.addr, RefusalReason::Flood, detail);
             }
@@ -199,14 +203,15 @@ impl FilteredSocket {
                 if self.send(&passed_on).is_ok() {
                     self.relaying.note_forwarded(passed_on.contents.len());
                 } else {
-                    // A full socket loses it, as a router does.
+                    // If the socket is full, drop the packet as a router would.
                     self.relaying.drop(RelayDrop::SendFailed);
                 }
             }
         }
     }
 
-    /// Gives packets for a relayed peer to its relay, each by itself: they become longer than what they were cut for.
+    /// Sends packets for a relayed peer to its relay. Each is sent separately, because the header makes it
+    /// longer than the segment size.
     fn send_relayed(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         if self.impairments.loses_outbound(transmit.destination) {
             return Ok(());
@@ -224,7 +229,7 @@ impl FilteredSocket {
             };
             match self.send(&outer) {
                 Ok(()) => self.relaying.note_sent(),
-                // Nothing has been sent yet: all of it is tried again.
+                // Nothing has been sent yet, so quinn can retry the whole batch.
                 Err(error) if at == 0 && error.kind() == io::ErrorKind::WouldBlock => return Err(error),
                 Err(_) => {
                     self.relaying.drop(RelayDrop::SendFailed);
@@ -275,7 +280,7 @@ impl AsyncUdpSocket for FilteredSocket {
             self.sift(buffer, meta);
         }
         count += self.relaying.take(&mut bufs[count..], &mut meta[count..]);
-        // Whoever was answered asks again; so nothing is left behind.
+        // quinn polls again after every `Ready`, so no queued packet is left behind.
         if count == 0 && direct_is_pending { Poll::Pending } else { Poll::Ready(Ok(count)) }
     }
 
@@ -284,7 +289,7 @@ impl AsyncUdpSocket for FilteredSocket {
     }
 
     fn max_transmit_segments(&self) -> usize {
-        // One packet at a time, so that each can be lost by itself.
+        // Send one packet at a time, so that fault injection can drop each individually.
         if self.impairments.enabled() { 1 } else { self.inner.max_transmit_segments() }
     }
 

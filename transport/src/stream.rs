@@ -1,4 +1,4 @@
-//! What a stream is for: its first byte.
+//! Stream kinds, identified by the first byte of each stream.
 
 /// Kind of a bidirectional stream. The numbers are part of the wire format: append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -12,11 +12,11 @@ pub enum StreamKind {
     ActorSession = 3,
     /// Traffic of a channel between two services.
     ChannelTunnel = 4,
-    /// Questions about this process.
+    /// Introspection queries about this process.
     Introspection = 5,
     /// A request to join; only on connections without a certificate.
     Join = 6,
-    /// A request for a fresh certificate; only on connections made for that.
+    /// A renewal request; only on renewal connections.
     Renew = 7,
 }
 

@@ -1,4 +1,5 @@
-//! Who may use the API at members that give out no tokens: hubs spread the hashes of theirs, and every member keeps them.
+//! API access on members that issue no tokens: hubs publish the hashes of their tokens, and every member
+//! stores them.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,17 +13,17 @@ use super::api::ApiTokens;
 use crate::process::{Member, Pace, PeriodicMessage, following_child, periodic_child};
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 
-/// How often tokens are looked at.
+/// Interval between checks of the tokens.
 const LOOK: Duration = Duration::from_millis(250);
-/// And at a node that hears nothing new.
+/// Interval between checks on a node whose views do not change.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
-/// Tells others where this member answers people.
+/// Publishes the address of this member's API.
 pub fn spread_api(member: &Member, address: SocketAddr) {
     member.commons.publish_fact(&FactKey::Api, Fact::Api(address));
 }
 
-/// At a hub: tells others which tokens it has given out, as that changes.
+/// Returns the hub's actor that publishes the hashes of its tokens whenever they change.
 #[must_use]
 pub fn tokens_child(
     member: &Arc<Member>,
@@ -36,7 +37,7 @@ pub fn tokens_child(
     })
 }
 
-/// At a node: keeps what hubs tell of their tokens, each over its own connection.
+/// Returns the node's actor that stores the token hashes that each hub publishes over its own connection.
 #[must_use]
 pub fn heard_tokens_child(
     member: &Arc<Member>,

@@ -1,4 +1,4 @@
-//! Applications as their home knows them, for members that show them too.
+//! Transfers a home's applications, page by page, to other members that list them.
 
 use bincode::{Decode, Encode};
 use codeco_placement::home::{App, AppRecords, Heard, Home, HomeRecord};
@@ -9,30 +9,30 @@ use codeco_protocol::wire::{self, WireMessage};
 use super::fleet::Filter;
 use crate::fabric::{InspectRequest, inspect};
 
-/// Size at which a page ends.
+/// Size limit of a page.
 const PAGE_BYTES: usize = 768 << 10;
-/// Most pages read of one home.
+/// Maximum number of pages read from one home.
 const PAGES_MAX: usize = 64;
 
-/// An application as its home has it: its records, and what was last heard of its copies.
+/// An application as its home stores it: its records and the last reports on its copies.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct AppPage {
-    /// Which.
+    /// The application's uid.
     pub uid: AppUid,
-    /// The records that stand for it.
+    /// The journal records that describe the application.
     pub records: Vec<HomeRecord>,
-    /// What was last heard of its copies.
+    /// The last reports on its copies.
     pub heard: Vec<Heard>,
-    /// Other members that have its present specification on disk.
+    /// Keepers that have persisted its current specification.
     pub keepers: Vec<MemberId>,
 }
 
-/// Some applications of a home, by uid.
+/// A page of a home's applications, sorted by uid.
 #[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
 pub struct AppPages {
     /// The applications.
     pub apps: Vec<AppPage>,
-    /// Whether there are more after the last.
+    /// True if more applications follow.
     pub more: bool,
 }
 
@@ -42,7 +42,8 @@ impl WireMessage for AppPages {
     codeco_protocol::codec!();
 }
 
-/// The applications of `home`, and those it keeps copies of, after `after`, as many as fit one answer.
+/// Returns the applications and backups of `home` whose uid follows `after`, as many as fit into one
+/// response.
 #[must_use]
 pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
     let mut pages = AppPages::default();
@@ -65,7 +66,7 @@ pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
         };
         let Some(page) = own.or_else(copy) else { continue };
         let one = AppPages { apps: vec![page], more: false };
-        // One that is too large for an answer of its own cannot be told at all.
+        // An application that alone exceeds the size of a response is skipped.
         let Ok(bytes) = wire::encode(&one) else { continue };
         if !pages.apps.is_empty() && size + bytes.len() > PAGE_BYTES {
             pages.more = true;
@@ -78,7 +79,7 @@ pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
 }
 
 impl AppPage {
-    /// The application; `None` if the records are not one's.
+    /// Rebuilds the application; `None` if the records do not describe one.
     #[must_use]
     pub fn app(&self) -> Option<App> {
         let mut app = Home::app_of(self.uid, &self.records, &self.heard)?;
@@ -90,7 +91,7 @@ impl AppPage {
 /// Asks a home for all its applications.
 ///
 /// # Errors
-/// Why it could not be asked, for people.
+/// A message for the user if the home could not be queried.
 pub async fn ask_apps(link: &codeco_transport::PeerConnection) -> Result<Vec<(AppUid, App)>, String> {
     let mut found = Vec::new();
     let mut after = None;
@@ -107,7 +108,7 @@ pub async fn ask_apps(link: &codeco_transport::PeerConnection) -> Result<Vec<(Ap
     Ok(found)
 }
 
-/// Applications that are asked about and that only `home` could tell of, which cannot be asked: those that it speaks for.
+/// Returns the matching applications that an unreachable `home` owns, and that a listing therefore lacks.
 pub fn untold<'a>(
     filter: &'a Filter,
     home: MemberId,

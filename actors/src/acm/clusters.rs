@@ -1,4 +1,4 @@
-//! Clusters as their leads describe them.
+//! The home's inputs about clusters, nodes and other members, derived from gossip views.
 
 use std::sync::atomic::Ordering;
 
@@ -16,8 +16,8 @@ use crate::swm::actor::CoreMessage;
 
 impl Reach for Commons {
     fn has_session(&self, other: &Identity) -> bool {
-        // The connection of a revoked member is closed up to a second later. A lead that counted until then would have its
-        // cluster recorded as founded again, right after `cluster lost`.
+        // The connection of a revoked member stays open for up to a second. If a revoked lead counted as
+        // reachable until then, its cluster would be recorded as founded again right after `cluster lost`.
         self.sessions.is_up(other) && !self.transport.trust().is_member_revoked(other.id)
     }
 
@@ -34,7 +34,8 @@ impl Reach for Commons {
     }
 }
 
-/// Tells a home what is known of the others. One that is being restarted hears of them next time.
+/// Sends the home the current clusters, keepers and other members. A restarting home gets them on the next
+/// call.
 pub fn tell_home(commons: &Commons, home: &HomeRef) {
     let known = [
         HomeInput::Clusters(cluster_facts(commons, boot_now())),
@@ -47,7 +48,7 @@ pub fn tell_home(commons: &Commons, home: &HomeRef) {
     }
 }
 
-/// The nodes that are alive, in their own words.
+/// Returns the nodes that are alive, with the facts that they report.
 pub(super) fn nodes(commons: &Commons) -> Vec<NodeSeen> {
     let own = commons.own_view(boot_now());
     let seen = |view: &View| {
@@ -60,14 +61,14 @@ pub(super) fn nodes(commons: &Commons) -> Vec<NodeSeen> {
     commons.with_views(|views| views.iter().filter(is_alive).chain([&own]).filter_map(seen).collect())
 }
 
-/// Clusters by name, as known to this process.
+/// Returns the clusters known to this process, sorted by name.
 #[must_use]
 pub fn cluster_facts(commons: &Commons, now: BootTime) -> Vec<ClusterFacts> {
     let own = commons.own_view(now);
     commons.with_views(|views| clusters_of(views, &own, commons, now))
 }
 
-/// Members that could keep copies of applications now: those that share least with this one first.
+/// Returns the members that could store backups now. Members outside this member's cluster come first.
 #[must_use]
 pub fn keepers(commons: &Commons) -> Vec<MemberId> {
     let links = commons.links();

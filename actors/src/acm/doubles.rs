@@ -1,5 +1,6 @@
-//! Replicas that may run once only and run twice all the same: after a wrong word of an operator, or where two homes that do
-//! not hear each other have taken one name. Copies are counted by name, in the words of their nodes.
+//! Detects replicas that must run only once but run twice. This happens after a wrong assertion by an
+//! operator, or when two partitioned homes accepted the same name. Copies are counted by replica name, from
+//! the reports of their nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,9 +19,10 @@ use crate::evidence::Note;
 use crate::fabric::Commons;
 use crate::process::{Member, Metric, MetricKind};
 
-/// Pause between two looks.
+/// Interval between scans.
 const LOOK_PAUSE: Micros = Micros::from_secs(1);
-/// Two copies count when seen for so long: after a move or a death, news of the old one's end may come after those of the new.
+/// Time for which two copies must be seen before they are reported. After a move or a crash, the report of
+/// the old copy's end may arrive later than that of the new copy.
 const SEEN_FOR: Micros = Micros::from_secs(4);
 
 /// A replica by name.
@@ -28,14 +30,14 @@ type Name = (Namespace, AppName, ServiceName, u32);
 
 #[derive(Debug)]
 struct Double {
-    /// Places and tokens, for people.
+    /// The nodes and fencing tokens of the copies, as text for users.
     copies: String,
     first_seen: BootTime,
-    /// Set once it counts.
+    /// Set once the duplicate is confirmed.
     since: Option<WallTime>,
 }
 
-/// The doubles among the applications that a member speaks for or keeps copies of.
+/// Replicas that run twice, among the applications that a member owns or keeps backups of.
 #[derive(Debug, Default)]
 pub struct Doubles(Mutex<(BootTime, BTreeMap<Name, Double>)>);
 
@@ -44,7 +46,7 @@ impl Doubles {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks if that is due, and makes an event of each new double.
+    /// Scans if a scan is due, and emits an event for each newly confirmed duplicate.
     pub(super) fn look(&self, member: &Member, home: &Home) {
         let (now, mut state) = (boot_now(), self.state());
         let (due, known) = &mut *state;
@@ -85,7 +87,7 @@ impl Doubles {
         })
     }
 
-    /// One sample for each double.
+    /// Returns a metric with one sample for each duplicate.
     pub fn metric(&self) -> Metric {
         let state = self.state();
         let counted = state.1.iter().filter(|(_, double)| double.since.is_some());
@@ -113,7 +115,7 @@ fn fenced_services(app: &App) -> impl Iterator<Item = &ServiceName> {
 
 fn fenced_twice(commons: &Commons, home: &Home, now: BootTime) -> BTreeMap<Name, String> {
     let own: BTreeMap<_, _> = home.apps().filter(|(_, app)| fenced_services(app).next().is_some()).collect();
-    // A hub hears all nodes, so it also looks after the applications of agents.
+    // A hub has views of all nodes, so it also checks applications whose home is an agent.
     let kept: BTreeMap<_, _> =
         home.copies().filter(|(_, copy)| copy.adoptable.fenced && commons.own.is_hub()).collect();
     if own.is_empty() && kept.is_empty() {

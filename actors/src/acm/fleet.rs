@@ -1,4 +1,5 @@
-//! What the API asks of the process behind it. The API server knows nothing of actors; the hub implements this.
+//! The interface between the API server and the member behind it. It keeps the API server independent of
+//! actors.
 
 use async_trait::async_trait;
 use codeco_placement::ledger::Upkeep;
@@ -18,11 +19,11 @@ use crate::acm::api::{BrakeView, FaultWish, RebalanceView};
 pub struct ApiError {
     /// HTTP status.
     pub status: u16,
-    /// What the user reads.
+    /// The response body.
     pub body: ErrorBody,
 }
 
-/// What applying one document did.
+/// Result of applying one document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Applied {
@@ -30,13 +31,13 @@ pub struct Applied {
     pub namespace: Namespace,
     /// Name of the application.
     pub name: AppName,
-    /// `created`, `configured` or `unchanged`, as kubectl says it.
+    /// `created`, `configured` or `unchanged`, as in kubectl.
     pub action: String,
-    /// Number of the specification.
+    /// Generation of the specification.
     pub generation: u64,
-    /// On how many members the specification is durable.
+    /// Number of members that have persisted the specification.
     pub durable_on: u32,
-    /// Fields without effect, and values that are most likely slips.
+    /// Warnings about fields without effect and values that are probably mistakes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -47,13 +48,13 @@ pub struct Applied {
 pub struct NewToken {
     /// The token, to be given to `codeco agent --join`.
     pub token: String,
-    /// When it expires, milliseconds since 1970.
+    /// Expiry time in milliseconds since 1970.
     pub expires_at: u64,
     /// Addresses at which the hub can be joined.
     pub hubs: Vec<String>,
 }
 
-/// Which replicas, which member … a question is about. Absent fields do not filter.
+/// Selects the objects that a query returns. Absent fields do not filter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Filter {
@@ -65,18 +66,18 @@ pub struct Filter {
     pub cluster: Option<ClusterName>,
     /// Only of this node.
     pub node: Option<NodeName>,
-    /// At most so many, the newest.
+    /// Maximum number of results; the newest are kept.
     pub limit: Option<u32>,
-    /// Only nodes with such labels or facts, written as a selector of Kubernetes.
+    /// Only nodes whose labels or facts match this Kubernetes selector.
     pub selector: Option<String>,
     /// Only decisions about this replica: `SERVICE-INDEX`.
     pub replica: Option<String>,
-    /// Only what is not older: milliseconds since 1970.
+    /// Only entries from this time on, in milliseconds since 1970.
     pub since: Option<u64>,
 }
 
 impl Filter {
-    /// Whether this application is asked about.
+    /// Returns `true` if the filter includes this application.
     #[must_use]
     pub fn names(&self, namespace: &Namespace, app: &AppName) -> bool {
         self.namespace.as_ref().is_none_or(|wanted| wanted == namespace)
@@ -84,7 +85,7 @@ impl Filter {
     }
 }
 
-/// A replica as people name it: namespace, application, service and index.
+/// The user-facing name of a replica: namespace, application, service and index.
 pub type ReplicaName = (Namespace, AppName, ServiceName, u32);
 
 /// A replica's log to read.
@@ -96,11 +97,11 @@ pub struct LogQuery {
     pub app: AppName,
     /// The service.
     pub service: ServiceName,
-    /// Which copy.
+    /// Index of the replica.
     pub index: u32,
-    /// Which container; `None` is the first.
+    /// Name of the container; `None` selects the first.
     pub container: Option<String>,
-    /// At most so many bytes from the end.
+    /// Maximum number of bytes from the end of the log.
     pub tail_bytes: u32,
 }
 
@@ -108,9 +109,10 @@ pub struct LogQuery {
 /// the warnings of the list, never silently missing.
 #[async_trait]
 pub trait Fleet: Send + Sync + 'static {
-    /// Applications.
+    /// Lists applications.
     async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError>;
-    /// Manifests of applications as their homes keep them, unchecked: an earlier version may have taken what this one refuses.
+    /// Lists manifests as their homes store them. They are not validated: an earlier version may have
+    /// accepted a manifest that this one refuses.
     async fn manifests(&self, filter: Filter) -> Result<List<serde_json::Value>, ApiError>;
     /// The last versions of an application, oldest first.
     async fn history(&self, namespace: Namespace, name: AppName) -> Result<List<RevisionView>, ApiError>;
@@ -121,38 +123,39 @@ pub trait Fleet: Send + Sync + 'static {
         name: AppName,
         service: Option<ServiceName>,
     ) -> Result<Applied, ApiError>;
-    /// Takes specifications.
+    /// Creates or updates applications.
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError>;
-    /// What applying would do; nothing is changed.
+    /// Returns the changes that an apply would make, without making them.
     async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError>;
-    /// Keeps work away from a node, has its work moved away, or lets work come again.
+    /// Cordons, drains or uncordons a node.
     async fn node_upkeep(&self, cluster: ClusterName, node: NodeName, upkeep: Upkeep)
     -> Result<(), ApiError>;
-    /// Has all replicas of a cluster moved elsewhere, or lets them come again.
+    /// Drains a cluster, or lets it accept replicas again.
     async fn cluster_drain(&self, cluster: ClusterName, drained: bool) -> Result<(), ApiError>;
-    /// Takes an operator's word that nothing runs in a cluster any more. Returns how many replicas of this home's
-    /// applications may start elsewhere now.
+    /// Accepts an operator's assertion that nothing runs in a cluster any more. Returns the number of this
+    /// home's replicas that may now start elsewhere.
     async fn cluster_lost(&self, cluster: ClusterName) -> Result<u64, ApiError>;
-    /// Takes an operator's word that what a cluster's lead misses, or a cluster that this home misses, is gone.
+    /// Accepts an operator's assertion that the nodes missed by a cluster's lead, or a cluster missed by this
+    /// home, are gone.
     async fn release_brake(&self, cluster: ClusterName) -> Result<BrakeView, ApiError>;
-    /// Looks for better places for what runs in a cluster, by at most `moves` moves, and begins these if `apply` says so.
+    /// Plans at most `moves` moves of a cluster's copies to better nodes, and starts them if `apply` is set.
     async fn rebalance(
         &self,
         cluster: ClusterName,
         moves: u32,
         apply: bool,
     ) -> Result<RebalanceView, ApiError>;
-    /// Has a node vote alone in its cluster: the majority of the voters is lost for good.
+    /// Makes a node the only voter of its cluster, after a majority of the voters is permanently lost.
     async fn replace_electorate(&self, cluster: ClusterName, with: NodeName) -> Result<(), ApiError>;
     /// Makes this hub the home of an application whose home will not return.
     async fn take_over(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError>;
-    /// Asks for an application's end.
+    /// Starts the deletion of an application.
     async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError>;
-    /// Replicas.
+    /// Lists replicas.
     async fn replicas(&self, filter: Filter) -> Result<List<ReplicaView>, ApiError>;
-    /// Nodes.
+    /// Lists nodes.
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError>;
-    /// Clusters.
+    /// Lists clusters.
     async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError>;
     /// Events, oldest first.
     async fn events(&self, filter: Filter) -> Result<List<EventView>, ApiError>;
@@ -162,17 +165,19 @@ pub trait Fleet: Send + Sync + 'static {
     async fn actors(&self, filter: Filter) -> Result<List<ActorView>, ApiError>;
     /// Models, and the gates of clusters.
     async fn models(&self, filter: Filter) -> Result<List<ModelView>, ApiError>;
-    /// What leads would have done with pods that other schedulers place.
+    /// Lists the placements that leads would have chosen for pods that other schedulers place.
     async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError>;
     /// A log, as raw bytes.
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError>;
-    /// The same from a mark on: a line with the next mark, then the bytes.
+    /// Reads a log from a mark on. Returns a line with the next mark, then the bytes.
     async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError>;
     /// A step of a command in a replica.
     async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError>;
-    /// Declares a cluster lost and removes its nodes; refused while one answers. Returns who may still tell of them.
+    /// Declares a cluster lost and removes its nodes; refused while any of them answers. Returns a warning
+    /// for each member that may still list them.
     async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError>;
-    /// A join token for nodes of a cluster, the first of which perhaps founds its electorate, or for a hub.
+    /// Creates a join token for a hub or for nodes of a cluster. The invitation may let the first node found
+    /// the electorate.
     async fn create_token(
         &self,
         scope: Role,
@@ -185,19 +190,21 @@ pub trait Fleet: Send + Sync + 'static {
     async fn revoke(&self, target: String) -> Result<RevokedView, ApiError>;
     /// Begins a hand-over to a new authority.
     async fn rotate_ca(&self) -> Result<CaView, ApiError>;
-    /// The authority, and how far a hand-over has come.
+    /// Returns the authority and the progress of a hand-over.
     async fn ca(&self) -> Result<CaView, ApiError>;
     /// Makes an actor panic: `times` messages in a row, for tests of supervision. Only where faults are enabled.
     async fn panic_actor(&self, member: String, actor: String, times: u32) -> Result<(), ApiError>;
-    /// Links between members: measured, or estimated where nobody has measured them.
+    /// Lists links between members: measured, or estimated if there is no measurement.
     async fn links(&self, filter: Filter) -> Result<List<LinkView>, ApiError>;
-    /// Has members look after themselves.
+    /// Runs the health checks of members.
     async fn doctor(&self, filter: Filter) -> Result<DoctorView, ApiError>;
     /// A fault of a member's process or network. Only where faults are enabled.
     async fn fault(&self, member: String, fault: FaultWish) -> Result<(), ApiError>;
-    /// Has a node stop for good that is drained and has nothing left. Whoever wants it removed asks for that next.
+    /// Stops a drained node permanently; it must have no copies left. Removing the node is a separate
+    /// request.
     async fn leave_node(&self, cluster: ClusterName, node: NodeName) -> Result<(), ApiError>;
-    /// Removes a node for good; refused while it answers. Returns who may still tell of it.
+    /// Removes a node permanently; refused while it answers. Returns a warning for each member that may still
+    /// list it.
     async fn forget_node(
         &self,
         cluster: ClusterName,

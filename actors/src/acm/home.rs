@@ -1,4 +1,4 @@
-//! The home of applications as an actor of a member: how it is restored, and what happens around it.
+//! The home actor of a member: recovery from its journal, and the effects of its outputs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -49,21 +49,21 @@ fn restore_home(state: &Path, member: &Arc<Member>, seed: u64) -> Restore<Home> 
     })
 }
 
-/// What happens around the home.
+/// The side effects of the home: events, decisions and published facts.
 struct HomeEffects {
-    /// The member it lives in.
+    /// The member that hosts the home.
     member: Arc<Member>,
-    /// What was last told of each application.
+    /// The last published summary of each application.
     told: Mutex<BTreeMap<AppUid, AppGist>>,
 }
 
 impl HomeEffects {
-    /// Around the home of `member`.
+    /// Creates the effects for the home of `member`.
     fn new(member: Arc<Member>) -> Self {
         Self { member, told: Mutex::default() }
     }
 
-    /// Others hear of the applications this member speaks for, and of those it keeps copies of.
+    /// Publishes facts about the applications that this member owns or keeps backups of.
     fn spread(&self, home: &Home) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         let apps = apps_told(home);

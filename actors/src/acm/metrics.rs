@@ -1,7 +1,7 @@
-//! Metrics of what a member knows beyond itself: clusters, by their leads, and the applications it speaks for.
+//! Metrics about clusters, as their leads report them, and about the applications that this member owns.
 //!
-//! A hub tells of all clusters, a lead of its own, so that a fleet without a hub is watched too. Rules take the largest of
-//! both (`deploy/monitoring/`).
+//! A hub exports all clusters and a lead exports its own, so a fleet without a hub is monitored too. The
+//! rules in `deploy/monitoring/` take the maximum of both.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::swm::actor::ask;
 
 const HEARD: &str = "cluster_heard_seconds";
 
-/// Of clusters.
+/// Returns the metrics of clusters.
 #[must_use]
 pub fn cluster_metrics(member: &Member) -> Vec<Metric> {
     let (commons, now) = (&member.commons, boot_now());
@@ -27,13 +27,13 @@ pub fn cluster_metrics(member: &Member) -> Vec<Metric> {
         return commons.with_views(|views| of_clusters(views.iter(), now));
     }
     let mut metrics = of_clusters([&own], now);
-    // Its own lead is no news to a cluster.
+    // The time since the lead's last report is meaningless on the lead itself.
     metrics.retain(|metric| metric.name != HEARD);
     metrics
 }
 
 fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> Vec<Metric> {
-    // Of two that say they lead, the one of the higher term.
+    // If two members claim to lead, the higher term wins.
     let mut leads: BTreeMap<&ClusterName, &View> = BTreeMap::new();
     for view in views {
         let Some(fact) = view.cluster() else { continue };
@@ -82,10 +82,11 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
     metrics
 }
 
-/// Of the applications that this member is the home of. Waits for the home: not to be called by an asynchronous task.
+/// Returns the metrics of the applications that this member owns. Blocks on the home, so it must not be
+/// called from an async task.
 #[must_use]
 pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metric> {
-    // A home that is being restarted has nothing to say for a moment: no samples, not zero.
+    // A restarting home does not answer for a moment: export no samples rather than zeros.
     let counts = runtime.block_on(ask(home, |home, _, _| counts(home))).unwrap_or_default();
     let gauge = |name, help, read: fn(&(u32, u32)) -> u32| Metric {
         name,

@@ -1,20 +1,22 @@
-//! Advanced Cluster Management: takes applications, turns what users want into constraints, and tells how things are.
+//! Advanced Cluster Management: accepts applications, turns users' intents into constraints, and reports
+//! status.
 //!
 //! Any member can host it: a hub does, and so does every agent, so that a cluster that is cut off still answers.
 //!
 //! | module | concept |
 //! |---|---|
 //! | [`api`] | the HTTP API: roles, limits, refusals |
-//! | [`fleet`] | what the API asks of the process behind it |
-//! | [`access`] | who may use the API where no tokens are given out |
-//! | [`answers`] | the answers of a member of the fleet |
-//! | [`home`] | the home of applications as an actor: how it is restored, and what happens around it |
+//! | [`fleet`] | the interface between the API server and the member |
+//! | [`access`] | API access on members that issue no tokens |
+//! | [`answers`] | a member's answers to API requests |
+//! | [`home`] | the home actor: recovery and effects |
 //! | [`serve`] | the API server of a member |
-//! | [`apps`] | applications as their home knows them |
+//! | [`apps`] | transfer of a home's applications to other members |
 //! | [`clusters`] | clusters as their leads describe them |
 //! | [`metrics`] | clusters and applications for Prometheus |
 
-// An `ApiError` carries all that a person needs; it is made at most once a request.
+// An `ApiError` is large because it holds the full message for the user; it is built at most once per
+// request.
 #![allow(clippy::result_large_err)]
 
 pub mod access;

@@ -1,4 +1,4 @@
-//! The API server of a member, and what becomes of those it refuses.
+//! Starts a member's API server and turns its refusals into events and metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::fleet::Fleet;
 use crate::evidence::Note;
 use crate::process::{Member, Metric, MetricKind};
 
-/// Answers people at `listener` until `stop` says so. Whom it refuses becomes an event and is counted.
+/// Serves the API on `listener` until `stop` becomes true. Each refusal is counted and becomes an event.
 ///
 /// # Errors
 /// If TLS cannot be set up, which is a bug.
@@ -33,13 +33,13 @@ pub fn serve_api(
     let server =
         ApiServer::new(tls_config(slot)?, fleet, tokens, Arc::clone(&refusals), Limits::default(), name);
     let stopped = async move {
-        // A dropped sender means the same.
+        // A dropped sender also stops the server.
         let _ = stop.wait_for(|stop| *stop).await;
     };
     Ok((tokio::spawn(server.serve(listener, Box::pin(stopped))), refusals))
 }
 
-/// How many were refused, and why.
+/// Returns the number of refusals by reason.
 #[must_use]
 #[allow(clippy::cast_precision_loss)]
 pub fn refusals_metric(refusals: &Refusals) -> Metric {
@@ -52,7 +52,7 @@ pub fn refusals_metric(refusals: &Refusals) -> Metric {
     }
 }
 
-/// Each refusal becomes an event when it is first seen; what repeats it within a minute only raises its count.
+/// Emits an event for each new refusal. Repeats within a minute only increase the event's count.
 async fn note_api_refusals(
     mut refused: mpsc::Receiver<Refused>,
     refusals: Arc<Refusals>,

@@ -1,22 +1,23 @@
-//! One counter of energy, followed through its restarts.
+//! Increase of a cumulative energy counter across resets and wrap-arounds.
 
 use codeco_protocol::units::MicroJoules;
 
-/// How a counter begins, and what it means when it goes back.
+/// The kind of a counter: determines its initial value and the meaning of a decrease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It counts from zero since its source began, and so again after every start of the source.
+    /// Starts at zero each time its source starts.
     FromZero,
-    /// A register of the hardware. It begins anywhere, outlives whoever reads it, and goes on from zero after its largest
-    /// value, where that is known.
+    /// A hardware register: starts at any value, outlives the process that reads it, and wraps to zero after
+    /// its maximum (given here if known).
     Register(Option<MicroJoules>),
 }
 
-/// What was used between two looks at a counter. `None`: it went back, and nobody can tell by how much it had grown.
+/// Returns the energy used between two readings of a counter, or `None` if it decreased and the amount is
+/// unknown.
 pub(super) fn grown(kind: Kind, last: MicroJoules, now: MicroJoules) -> Option<MicroJoules> {
     match (now.checked_sub(last), kind) {
         (Some(grown), _) => Some(grown),
-        // Since its start; what it had counted between our last look and its end is lost.
+        // The source restarted. Energy counted between the last reading and the restart is lost.
         (None, Kind::FromZero) => Some(now),
         (None, Kind::Register(largest)) => Some(largest?.checked_sub(last)?.saturating_add(now)),
     }

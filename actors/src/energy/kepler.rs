@@ -1,13 +1,14 @@
-//! What Kepler says of a node, in the text format of Prometheus.
+//! Parser for Kepler's node and pod metrics in the Prometheus text format.
 //!
-//! Kepler has had two generations of metrics; both are read, and mean the same here:
+//! Kepler has two generations of metrics. Both are parsed into the same result:
 //!
 //! | | of the node | of a pod |
 //! |---|---|---|
 //! | from 0.10 | `kepler_node_cpu_joules_total`, by `zone`: a register of the hardware | `kepler_pod_cpu_joules_total`, by `zone` |
 //! | before | `kepler_node_{package,dram,other,gpu}_joules_total`, by `mode` | `kepler_container_joules_total`, `mode="dynamic"` |
 //!
-//! Zones contain each other: `psys` is all that the processor knows of, `core` and `uncore` are parts of `package`.
+//! Zones overlap: `psys` covers everything the CPU can measure, and `core` and `uncore` are parts of
+//! `package`.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
@@ -17,13 +18,13 @@ use codeco_protocol::units::MicroJoules;
 use super::counter::Kind;
 use super::meter::{PodName, Zone};
 
-/// Longest answer read.
+/// Maximum size of a response, in bytes.
 pub const BODY_MAX: u64 = 32 << 20;
-/// Longest line read.
+/// Maximum length of a line, in bytes.
 const LINE_MAX: u64 = 16 << 10;
-/// Most labels of a line.
+/// Maximum number of labels on a line.
 const LABELS_MAX: usize = 32;
-/// Most zones of a node, and most counters of a pod.
+/// Maximum number of zones per node, and of counters per pod.
 const COUNTERS_MAX: usize = 128;
 
 const NODE: &str = "kepler_node_cpu_joules_total";
@@ -36,21 +37,21 @@ const NODE_BEFORE: [(&str, &str); 4] = [
     ("kepler_node_gpu_joules_total", "gpu"),
 ];
 
-/// Why an answer is not taken. Nothing of it counts then.
+/// The reason for rejecting a response. No part of a rejected response is used.
 #[derive(Debug, thiserror::Error)]
 pub enum KeplerError {
-    /// It could not be read to its end.
+    /// The response could not be read to the end.
     #[error("the answer broke off: {0}")]
     Broken(#[from] std::io::Error),
-    /// A line is not of the format.
+    /// A line is malformed.
     #[error("line {line} of the answer: {problem}")]
     Line {
-        /// Which, from 1.
+        /// Line number, starting at 1.
         line: usize,
-        /// What was found, and what was expected.
+        /// Description of the value found and the value expected.
         problem: String,
     },
-    /// There is no energy in it.
+    /// The response has no energy metric for the node.
     #[error(
         "the answer has neither {NODE} nor, as of Kepler before 0.10, kepler_node_package_joules_total: is it Kepler's, \
          and can it read the node's energy?"
@@ -58,19 +59,19 @@ pub enum KeplerError {
     NoEnergy,
 }
 
-/// The counters of an answer.
+/// The counters parsed from one response.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Exposition {
-    /// Of the node; none contains another.
+    /// The node's zones, which do not overlap.
     pub zones: Vec<Zone>,
-    /// Of the pods asked for, by what tells their counters apart.
+    /// Counters of the requested pods, keyed by zone and container.
     pub pods: BTreeMap<PodName, BTreeMap<String, MicroJoules>>,
-    /// Whether it tells of pods at all.
+    /// True if the response has any pod metrics.
     pub has_pods: bool,
 }
 
-/// Reads an answer line by line. `wanted` picks pods; `largest` knows the largest value of a zone's register, by the last
-/// part of its path, such as `intel-rapl:0`.
+/// Parses a response line by line. `wanted` selects pods. `largest` returns the maximum value of a zone's
+/// register, given the last component of the zone's path, such as `intel-rapl:0`.
 ///
 /// # Errors
 /// [`KeplerError`].
@@ -106,13 +107,13 @@ pub fn read_kepler(
                 found.has_pods = true;
                 let space = if sample.name == POD { "pod_namespace" } else { "container_namespace" };
                 let pod = PodName { namespace: sample.label(space), name: sample.label("pod_name") };
-                // Kepler before 0.10 also gives each container a part of what the node draws when idle.
+                // Kepler before 0.10 also attributes a share of the node's idle power to each container.
                 if sample.label("mode") == "idle" || !wanted(&pod) {
                     continue;
                 }
                 let (zone, container) = (sample.label("zone"), sample.label("container_id"));
                 let counters = pods.entry(pod).or_default();
-                // A pod that has just ended may be told twice, by its `state`.
+                // A pod that has just ended may be listed twice, with different `state` labels.
                 let known = counters.entry((part(&zone), zone + &container)).or_default();
                 *known = sample.value.max(*known);
                 if counters.len() > COUNTERS_MAX {
@@ -138,7 +139,7 @@ pub fn read_kepler(
     let whole = zones.keys().any(|(part, _)| part == "psys");
     let counts = |part: &str| match part {
         "psys" => true,
-        // Counters of containers before 0.10 are of no zone.
+        // Container counters before 0.10 have no zone.
         "package" | "dram" | "other" | "gpu" => !whole,
         other => other.is_empty(),
     };
@@ -154,14 +155,14 @@ pub fn read_kepler(
     Ok(found)
 }
 
-/// What a zone is, without the number of its socket: `package-1` is `package`.
+/// Returns the zone's name without its socket number: `package-1` becomes `package`.
 fn part(zone: &str) -> String {
     let number = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit());
     let name = zone.rsplit_once('-').filter(|(_, end)| number(end)).map_or(zone, |(name, _)| name);
     name.to_lowercase()
 }
 
-/// One line: `name{label="value",…} value`, perhaps with a time.
+/// One line: `name{label="value",…} value`, with an optional timestamp.
 struct Sample<'a> {
     name: &'a str,
     labels: Vec<(&'a str, String)>,
@@ -169,7 +170,7 @@ struct Sample<'a> {
 }
 
 impl<'a> Sample<'a> {
-    /// `None`: a comment, or of no concern.
+    /// Parses a line. Returns `None` for comments and unrelated metrics.
     fn read(line: &'a [u8]) -> Result<Option<Self>, String> {
         let ours = |line: &[u8]| {
             line.starts_with(b"kepler_node_")
@@ -208,7 +209,7 @@ impl<'a> Sample<'a> {
         Ok(Some(Self { name, labels, value }))
     }
 
-    /// Empty if there is none, as in Prometheus.
+    /// Returns a label's value; empty if the label is absent, as in Prometheus.
     fn label(&self, name: &str) -> String {
         self.labels
             .iter()
@@ -218,7 +219,7 @@ impl<'a> Sample<'a> {
     }
 }
 
-/// Up to the quote that ends it, and what follows.
+/// Returns the unescaped text up to the closing quote, and the rest of the input.
 fn quoted(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut characters = text.char_indices();
@@ -235,8 +236,8 @@ fn quoted(text: &str) -> Option<(String, &str)> {
     None
 }
 
-/// Kepler counts in whole micro- or millijoules and writes joules: rounding gives back what it has counted, up to nine
-/// billion joules.
+/// Parses a value in joules. Kepler counts whole micro- or millijoules but prints joules; rounding recovers
+/// the exact count up to nine billion joules.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 fn joules(text: &str) -> Option<MicroJoules> {
     let value: f64 = text.parse().ok()?;

@@ -1,8 +1,8 @@
-//! The accounts of a node: what it has used, and what each application has used on it.
+//! Energy accounting for a node and for each application on it.
 //!
-//! Counters are cumulative, so a reading that is missed, or comes late, or twice, changes nothing: the next one makes up for
-//! it. The accounts are written down together with the counts they are up to, so that an agent that is killed goes on from
-//! any older copy without counting anything twice.
+//! Counters are cumulative, so a missed, late or duplicate reading does no harm: the next one makes up for
+//! it. The totals are persisted together with the counter values they include, so a killed agent can resume
+//! from any older saved state without counting anything twice.
 
 use std::collections::BTreeMap;
 
@@ -14,82 +14,83 @@ use codeco_protocol::wire::WireMessage;
 
 use super::counter::{Kind, grown};
 
-/// Most pods followed: more than kubelet runs on a node.
+/// Maximum number of tracked pods; more than kubelet runs on a node.
 const PODS_MAX: usize = 2_048;
-/// A pod that has ended is followed for so many readings more: Kepler tells its last count only then.
+/// Number of readings for which an ended pod is still tracked: Kepler reports its final count only after it
+/// ends.
 const AFTER_END: u32 = 4;
-/// A pause longer than this, for a source that must be read again and again, was no time at work.
+/// For a source that reports power, a longer pause between readings is not counted as running time.
 const PAUSE_MAX: Micros = Micros::from_secs(600);
 
-/// A pod as Kubernetes knows it.
+/// A pod's identity in Kubernetes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct PodName {
-    /// Its namespace.
+    /// The pod's namespace.
     pub namespace: String,
-    /// Its name.
+    /// The pod's name.
     pub name: String,
 }
 
-/// A counter of the node that contains no other.
+/// An energy counter of the node that overlaps no other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Zone {
-    /// What tells it from the others.
+    /// Name, unique among the node's zones.
     pub name: String,
-    /// Its count.
+    /// Current value of the counter.
     pub value: MicroJoules,
-    /// What it means when it goes back.
+    /// Determines how a decrease is interpreted.
     pub kind: Kind,
 }
 
-/// What a source says of the node.
+/// A node's consumption as reported by a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Drawn {
-    /// Counters.
+    /// Cumulative counters, one per zone.
     Counted(Vec<Zone>),
     /// Power since the last reading.
     Power(MilliWatts),
 }
 
-/// A replica that runs.
+/// A running replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
-    /// Its application.
+    /// The replica's application.
     pub app: AppUid,
-    /// Namespace and name of that.
+    /// Namespace and name of the application.
     pub name: (String, String),
-    /// The processor it requests.
+    /// The replica's CPU request.
     pub cpu: MilliCpu,
-    /// Its pod, where the source has counters of pods.
+    /// The replica's pod, if the source has per-pod counters.
     pub pod: Option<PodName>,
 }
 
-/// One reading.
+/// One reading of an energy source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reading {
-    /// When.
+    /// Time of the reading.
     pub at: BootTime,
-    /// From what.
+    /// The source that was read.
     pub source: EnergySource,
-    /// What the node has drawn.
+    /// The node's consumption.
     pub node: Drawn,
-    /// Counters of pods, by what tells the counters of one apart.
+    /// Counters of each pod, keyed by zone and container.
     pub pods: BTreeMap<PodName, BTreeMap<String, MicroJoules>>,
-    /// What runs.
+    /// The running replicas.
     pub runs: Vec<Run>,
-    /// The node's processor.
+    /// The node's CPU capacity.
     pub capacity: MilliCpu,
 }
 
-/// What an application has used on this node.
+/// Energy used by one application on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AppAccount {
-    /// Its namespace.
+    /// The application's namespace.
     pub namespace: String,
-    /// Its name.
+    /// The application's name.
     pub name: String,
-    /// What it has used.
+    /// Total energy used.
     pub energy: MicroJoules,
-    /// Number of the last reading that knew of it.
+    /// Sequence number of the last reading that included the application.
     seen: u64,
 }
 
@@ -98,14 +99,14 @@ struct Pod {
     app: AppUid,
     name: (String, String),
     counts: BTreeMap<String, MicroJoules>,
-    /// Readings since it ended.
+    /// Number of readings since the pod ended.
     ended: u32,
 }
 
-/// See the module.
+/// Accumulates readings into energy totals for the node and its applications.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Meter {
-    /// The boot whose times and registers are meant.
+    /// Id of the boot to which the stored times and register values belong.
     boot: String,
     source: Option<EnergySource>,
     at: Option<BootTime>,
@@ -124,11 +125,11 @@ impl WireMessage for Meter {
 }
 
 impl Meter {
-    /// Goes on after a start of the agent, in the boot of that name.
+    /// Resumes a persisted meter after the agent starts. `boot` is the current boot id.
     #[must_use]
     pub fn resume(mut self, boot: &str) -> Self {
         if self.boot != boot {
-            // Every counter has begun again, and what the registers held at the end nobody can tell.
+            // After a reboot every counter has restarted, and the registers' final values are unknown.
             boot.clone_into(&mut self.boot);
             self.at = None;
             self.zones.clear();
@@ -140,14 +141,14 @@ impl Meter {
         self
     }
 
-    /// Whether a pod's counters are followed.
+    /// Returns `true` if the pod's counters are tracked.
     #[must_use]
     pub fn follows(&self, pod: &PodName) -> bool {
         self.pods.contains_key(pod)
     }
 
-    /// Takes a reading, and returns the node's power since the one before, where that can be told. One that is not newer
-    /// than the last is ignored.
+    /// Records a reading and returns the node's power since the previous one, if known. Ignores a reading
+    /// that is not newer than the last.
     pub fn take(&mut self, reading: &Reading) -> Option<MilliWatts> {
         if self.at.is_some_and(|at| reading.at <= at) {
             return None;
@@ -165,11 +166,11 @@ impl Meter {
         self.count_pods(reading);
         self.split(reading, used);
         self.forget();
-        // Counters that stand still measure nothing: some virtual machines show such.
+        // Some virtual machines expose counters that never advance; zero power is not a measurement.
         used.over(span?).filter(|power| whole && power.0 > 0)
     }
 
-    /// What the node has used since the last reading, and whether that is all.
+    /// Returns the energy the node used since the last reading, and `true` if that figure is complete.
     fn used(&mut self, drawn: &Drawn, span: Option<Micros>) -> (MicroJoules, bool) {
         let zones = match drawn {
             Drawn::Power(power) => {
@@ -194,7 +195,7 @@ impl Meter {
         (used, whole && !zones.is_empty())
     }
 
-    /// Pods are followed from before their first count until after their last.
+    /// Tracks each pod from before its first count until after its last.
     fn follow(&mut self, reading: &Reading) {
         self.pods.values_mut().for_each(|pod| pod.ended += 1);
         for run in &reading.runs {
@@ -209,7 +210,8 @@ impl Meter {
         self.pods.retain(|_, pod| pod.ended <= AFTER_END);
     }
 
-    /// A pod's counters begin with it: also the first count is all its own.
+    /// Credits pod counters to their applications. A pod's counters start at zero, so its first value counts
+    /// in full.
     fn count_pods(&mut self, reading: &Reading) {
         let mut used = Vec::new();
         for (name, counts) in &reading.pods {
@@ -226,16 +228,16 @@ impl Meter {
         }
     }
 
-    /// Where nothing counts for each application, the node's energy is split by the processor that is requested. What
-    /// nobody requests is nobody's.
+    /// Attributes the node's energy to replicas without pod counters, in proportion to their CPU requests.
+    /// The share of unrequested CPU goes to no application.
     fn split(&mut self, reading: &Reading, used: MicroJoules) {
-        // Kepler's counters of the node are the registers of its processors.
+        // Kepler's node counters are the CPU's RAPL registers.
         let source = reading.source.max(EnergySource::Rapl);
         for run in reading.runs.iter().filter(|run| run.pod.is_none()) {
             let part = u128::from(used.0) * u128::from(run.cpu.0.min(reading.capacity.0));
             let part = part.checked_div(u128::from(reading.capacity.0)).unwrap_or(0);
             let part = MicroJoules(u64::try_from(part).unwrap_or(u64::MAX));
-            // Nothing was measured yet: that is not nothing used.
+            // Zero means not measured yet, and must not be recorded as zero use.
             if used.0 > 0 {
                 self.credit(run.app, &run.name, source, part);
             }
@@ -250,7 +252,7 @@ impl Meter {
         account.seen = self.readings;
     }
 
-    /// Applications that have been gone for longest make room.
+    /// Evicts the least recently seen applications while there are too many.
     fn forget(&mut self) {
         while self.apps.len() > APPS_METERED_MAX {
             let oldest = self.apps.iter().min_by_key(|(_, account)| account.seen).map(|(key, _)| *key);
@@ -259,17 +261,17 @@ impl Meter {
         }
     }
 
-    /// What the node has used since it has counted, by source.
+    /// Returns the node's total energy since metering began, by source.
     pub fn node(&self) -> impl Iterator<Item = (EnergySource, MicroJoules)> {
         self.node.iter().map(|(source, energy)| (*source, *energy))
     }
 
-    /// What applications have used on it.
+    /// Returns the energy used by each application on the node, by source.
     pub fn apps(&self) -> impl Iterator<Item = (AppUid, EnergySource, &AppAccount)> {
         self.apps.iter().map(|((app, source), account)| (*app, *source, account))
     }
 
-    /// How often something was used that nobody can tell.
+    /// Returns the number of intervals for which the energy used is unknown.
     #[must_use]
     pub fn gaps(&self) -> u64 {
         self.gaps

@@ -1,16 +1,16 @@
-//! Energy of a node and of the applications on it: from counters that restart, wrap and go missing to figures that only
-//! grow. Pure; the agent reads the sources (docs/energy.md).
+//! Energy metering for a node and its applications: turns counters that restart, wrap and disappear into
+//! monotonic totals. This module is pure; the agent reads the sources (docs/energy.md).
 //!
-//! Unknown is never zero: what no source tells has no figure. Where a source was away, counts that go on make up for it;
-//! where something cannot be known any more, too little is counted, never too much.
+//! Unknown is never reported as zero: without a source there is no figure. Cumulative counters make up for
+//! the time a source was unavailable. If data is lost, the totals are too low, never too high.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `counter` | one counter, followed through its restarts |
-//! | `kepler` | what Kepler says, in both generations of its metrics |
-//! | `meter` | the accounts: node and applications |
-//! | `range` | power when idle and at full load, learnt from measurements |
-//! | `news` | what others are told, and when |
+//! | `counter` | increase of one counter across resets and wrap-arounds |
+//! | `kepler` | parser for both generations of Kepler's metrics |
+//! | `meter` | energy totals of the node and its applications |
+//! | `range` | idle and full-load power, learnt from measurements |
+//! | `throttle` | rate limit for publishing energy facts |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

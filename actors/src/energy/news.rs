@@ -1,21 +1,23 @@
-//! When others are told of a node's energy. Counts never rest; each would be signed and sent to the whole fleet.
+//! Rate limit for publishing a node's energy fact. Counters change constantly, and each update is signed and
+//! sent to the whole fleet.
 
 use std::collections::BTreeMap;
 
 use codeco_protocol::gossip::EnergyFact;
 use codeco_protocol::units::{BootTime, MicroJoules, Micros};
 
-/// What has changed at all is told after this long.
+/// Any change, however small, is published after this interval.
 const EVERY: Micros = Micros::from_secs(300);
 
-/// Keeps what was told.
+/// Decides when to publish, by comparing with the last published fact.
 #[derive(Debug, Default)]
 pub struct News {
     told: Option<(BootTime, EnergyFact)>,
 }
 
 impl News {
-    /// Whether `fact` is to be told now: something other than counts has changed, or a count has grown by a tenth.
+    /// Returns `true` if `fact` should be published now: a field other than a counter has changed, or a
+    /// counter has grown by a tenth. Smaller changes wait for `PUBLISH_INTERVAL`.
     pub fn worth(&mut self, now: BootTime, fact: &EnergyFact) -> bool {
         let worth = self
             .told

@@ -2,26 +2,28 @@
 
 use codeco_protocol::units::MilliWatts;
 
-/// Loads are told apart in tenths.
+/// Number of load bins; each covers a tenth.
 const BINS: usize = 10;
-/// A mean goes on moving as if it were of so many measurements at most.
+/// Cap on the sample count of a running mean, so that the mean keeps adapting.
 const MEMORY: f64 = 200.0;
-/// Loads that lie this far apart show how power follows them.
+/// Minimum spread of the observed loads for fitting a line.
 const SPREAD: f64 = 0.3;
-/// Until then: idle power as a part of that at full load, as the median of published results has it (`codeco-bench power`).
+/// Idle power as a share of full-load power, assumed until a line can be fitted. It is the median of
+/// published results (`codeco-bench power`).
 const IDLE_SHARE: f64 = 0.25;
-/// A range that has changed by less is no news.
+/// Minimum relative change for publishing a new range.
 const NEWS: f64 = 0.1;
 
-/// Power at a load, on a straight line between idle and full. `codeco-bench power` compares the line with the published
-/// results of some 700 machines: their mean power over all loads is 5 % off it in the median, 13 % at the 95th percentile.
+/// Returns the power at `load`, interpolated linearly between idle and full load. `codeco-bench power` checks
+/// this model against published results of about 700 machines: the error in mean power over all loads is 5 %
+/// at the median and 13 % at the 95th percentile.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 #[must_use]
 pub fn power_at(idle: MilliWatts, full: MilliWatts, load: f64) -> MilliWatts {
     MilliWatts(idle.0 + (full.saturating_sub(idle).as_f64() * load.clamp(0.0, 1.0)).round() as u64)
 }
 
-/// What was measured at loads like each other.
+/// Running means of the measurements at similar loads.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 struct Bin {
     load: f64,
@@ -29,7 +31,7 @@ struct Bin {
     count: f64,
 }
 
-/// See the module.
+/// Estimates a node's idle and full-load power.
 #[derive(Debug, Clone, Default)]
 pub struct PowerRange {
     bins: [Bin; BINS],
@@ -37,7 +39,7 @@ pub struct PowerRange {
 }
 
 impl PowerRange {
-    /// Takes the power at a load, a share from 0 to 1.
+    /// Records the power measured at `load`, a share from 0 to 1.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
     pub fn learn(&mut self, load: f64, power: MilliWatts) {
         if !(0.0..=1.0).contains(&load) {
@@ -49,8 +51,8 @@ impl PowerRange {
         bin.watts += (power.as_f64() / 1e3 - bin.watts) / bin.count;
     }
 
-    /// Watts when idle and at full load: a line through what was measured, or through a typical machine's idle share where
-    /// the loads seen are too much alike.
+    /// Returns idle and full-load power in watts, from a line fitted to the measurements. Assumes a typical
+    /// machine's idle share if the observed loads are too similar.
     fn fit(&self) -> Option<(f64, f64)> {
         let seen = || self.bins.iter().filter(|bin| bin.count > 0.0);
         let count = seen().map(|_| 1.0).sum::<f64>();
@@ -72,10 +74,11 @@ impl PowerRange {
         Some((IDLE_SHARE * full, full))
     }
 
-    /// Power when idle and at full load, for placement. It stays as it was told until it is off by a tenth.
+    /// Returns idle and full-load power for placement. The result stays the same until the estimate moves by
+    /// a tenth.
     ///
-    /// Counters know the processor and its memory, not fans, disks and losses; so where an operator has `declared` what the
-    /// whole machine draws when idle, only what load adds to that is taken from them.
+    /// Counters cover the CPU and memory, but not fans, disks and losses. So if an operator has `declared`
+    /// the whole machine's idle power, the counters supply only the increase under load.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     pub fn tell(&mut self, declared: Option<(MilliWatts, MilliWatts)>) -> Option<(MilliWatts, MilliWatts)> {
         let (idle, full) = self.fit()?;
@@ -105,7 +108,7 @@ mod tests {
         }
         let (idle, full) = range.tell(None).unwrap();
         assert!(idle.0.abs_diff(20_000) < 10 && full.0.abs_diff(120_000) < 10, "{idle:?} {full:?}");
-        // The rest of the machine is not in the counters.
+        // The counters do not cover the rest of the machine.
         let (idle, full) = range.tell(Some((watts(60), watts(100)))).unwrap();
         assert!(idle == watts(60) && full.0.abs_diff(160_000) < 10, "{idle:?} {full:?}");
     }

@@ -1,4 +1,4 @@
-//! Decisions as people read them, and the ring that keeps them.
+//! Human-readable views of placement decisions, and the bounded log that stores them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -16,14 +16,14 @@ use codeco_protocol::messages::Profile;
 use super::ring::RingFile;
 use crate::clock::wall_now;
 
-/// Decisions kept in memory.
+/// Maximum number of decisions in memory.
 const KEPT: usize = 2_000;
 /// Bytes of one segment on disk.
 const SEGMENT: u64 = 4 << 20;
-/// The policy that decides now; changes when the way of deciding does.
+/// Name and version of the placement policy; changes whenever the decision logic does.
 pub const POLICY: &str = "weighted-parts/2";
 
-/// A decision as people read it.
+/// Converts a decision to its API view.
 #[must_use]
 pub fn decision_view(decision: &Decision) -> DecisionView {
     let ranking = &decision.ranking;
@@ -122,7 +122,7 @@ fn filters(candidates: &[score::Candidate]) -> Vec<FilterCount> {
         .collect()
 }
 
-/// Why it was decided, and in one clause why the winner won.
+/// Describes the cause of the decision and, in one clause, why the chosen candidate won.
 fn reason(decision: &Decision, feasible: &[&score::Candidate]) -> String {
     let cause = &decision.cause;
     match (decision.chosen.as_ref(), feasible) {
@@ -154,7 +154,7 @@ fn reason(decision: &Decision, feasible: &[&score::Candidate]) -> String {
     }
 }
 
-/// The profile as people see it.
+/// Converts a wire profile to its API form.
 #[must_use]
 pub fn profile_of(profile: Profile) -> api::Profile {
     match profile {
@@ -181,7 +181,7 @@ impl DecisionLog {
         Self { inner: Arc::new(Mutex::new((old.into_iter().skip(skip).collect(), file))) }
     }
 
-    /// Keeps a decision.
+    /// Appends a decision to the log and returns its id.
     pub fn keep(&self, decision: &Decision) -> DecisionId {
         let view = decision_view(decision);
         let id = view.id;

@@ -1,4 +1,4 @@
-//! Events: what happened on a member, repeats counted instead of repeated, as in Kubernetes.
+//! The event log of a member. Repeated events are counted rather than duplicated, as in Kubernetes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -11,25 +11,25 @@ use codeco_protocol::units::WallTime;
 use super::ring::RingFile;
 use crate::clock::wall_now;
 
-/// Events kept in memory.
+/// Maximum number of events in memory.
 const KEPT: usize = 2_000;
 /// Bytes of one segment on disk.
 const SEGMENT: u64 = 1 << 20;
-/// An event like an earlier one is counted with it for so long.
+/// An identical event within this interval is counted as a repeat.
 const REPEAT_MS: u64 = 60_000;
 
-/// Something to tell.
+/// An event to be recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
-    /// Whether all is well.
+    /// Normal or warning.
     pub kind: EventType,
     /// One word in camel case, as in Kubernetes.
     pub reason: &'static str,
-    /// Kind of the object it is about.
+    /// Kind of the object that the event is about.
     pub object_kind: &'static str,
-    /// Its name.
+    /// Name of the object.
     pub object: String,
-    /// What happened, in a sentence.
+    /// Description of the event, in one sentence.
     pub message: String,
 }
 
@@ -46,11 +46,11 @@ struct Inner {
     file: RingFile,
 }
 
-/// Events by number, oldest first, each with a digest of what it says.
+/// Events by sequence number, oldest first, each with a digest of its content.
 #[derive(Debug, Default)]
 struct Events {
     kept: BTreeMap<u64, (u64, EventView)>,
-    /// The newest event of each digest: most that happens is compared with all that has.
+    /// Sequence number of the newest event for each digest, so that finding a repeat needs no scan.
     newest: HashMap<u64, u64>,
     next: u64,
 }
@@ -68,12 +68,12 @@ impl Events {
         }
     }
 
-    /// The newest event of that digest.
+    /// Returns the newest event with this digest.
     fn newest(&mut self, digest: u64) -> Option<&mut EventView> {
         self.kept.get_mut(self.newest.get(&digest)?).map(|(_, event)| event)
     }
 
-    /// The same, which is no longer kept here.
+    /// Removes and returns the newest event with this digest.
     fn take(&mut self, digest: u64) -> Option<EventView> {
         self.kept.remove(&self.newest.remove(&digest)?).map(|(_, event)| event)
     }
@@ -87,7 +87,7 @@ impl EventLog {
         let mut events = Events::default();
         for event in old {
             let digest = digest(&event.reason, &event.object, &event.message);
-            // A later line of the same event carries its new count.
+            // A later line for the same event carries the updated count.
             let same = events.newest(digest);
             match same.filter(|same| same.first_at == event.first_at && says_the_same(same, &event)) {
                 Some(same) => *same = event,
@@ -97,12 +97,12 @@ impl EventLog {
         Self { member: member.into(), inner: Arc::new(Mutex::new(Inner { events, file })) }
     }
 
-    /// Tells something.
+    /// Records an event.
     pub fn tell(&self, note: Note) {
         self.tell_at(wall_now(), note, 1);
     }
 
-    /// Tells something that happened `times` times.
+    /// Records an event that happened `times` times.
     pub fn tell_times(&self, note: Note, times: u64) {
         self.tell_at(wall_now(), note, times);
     }
@@ -124,7 +124,7 @@ impl EventLog {
             event.at = now;
             event
         } else {
-            // Logged once, however often it happens: the count tells the rest.
+            // Log only the first occurrence; repeats just increase the count.
             match note.kind {
                 EventType::Normal => {
                     tracing::info!(reason = note.reason, object = %object, "{}", note.message);
@@ -144,7 +144,8 @@ impl EventLog {
                 first_at: now,
             }
         };
-        // Whoever makes the same happen a thousand times a second does not get a thousand writes a second.
+        // Write only when the count reaches the next power of two, so a flood of repeats causes few disk
+        // writes.
         if before == 0 || before.ilog2() != event.count.ilog2() {
             inner.file.push(&event);
         }

@@ -1,4 +1,4 @@
-//! Evidence: what happened and why, kept for people. Bounded, and never in the way of a decision.
+//! Logs of events and decisions for operators. They are bounded and never block a decision.
 
 mod decisions;
 mod events;

@@ -1,6 +1,7 @@
 //! A ring of JSON lines on disk: two segments, the older one dropped when the newer one is full.
 //!
-//! Not a journal: nothing depends on it, so it is not synced, a torn line is skipped, and an error only costs history.
+//! This is not a journal and nothing depends on it: writes are not synced, torn lines are skipped, and an
+//! error only loses history.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
@@ -12,7 +13,7 @@ use serde::de::DeserializeOwned;
 /// Longest line read back.
 const LINE_MAX: u64 = 256 << 10;
 
-/// See the module.
+/// A bounded file of JSON lines in two segments.
 #[derive(Debug)]
 pub struct RingFile {
     path: PathBuf,
@@ -22,7 +23,8 @@ pub struct RingFile {
 }
 
 impl RingFile {
-    /// Opens the ring at `path`, of two segments of at most `segment_max` bytes, and reads what it holds.
+    /// Opens the ring at `path` and returns it with its stored items. Each segment has at most `segment_max`
+    /// bytes.
     #[must_use]
     pub fn open<T: DeserializeOwned>(path: &Path, segment_max: u64) -> (Self, Vec<T>) {
         let mut items = Vec::new();
@@ -34,7 +36,7 @@ impl RingFile {
         (Self { path: path.to_owned(), file, len, segment_max }, items)
     }
 
-    /// Appends one item. Errors cost history only, and are logged.
+    /// Appends one item. Errors are logged and only lose history.
     pub fn push(&mut self, item: &impl Line) {
         let Some(line) = item.to_line() else { return };
         if self.len + line.len() as u64 > self.segment_max {

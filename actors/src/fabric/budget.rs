@@ -1,4 +1,4 @@
-//! How much one peer may send: a token bucket, so that one that floods is held back and nobody else.
+//! Per-peer rate limit: a token bucket, so that a flooding peer is throttled without affecting the others.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -11,12 +11,12 @@ pub(super) struct Budget {
     depth: u64,
     left: u64,
     at: BootTime,
-    /// Refused since the beginning.
+    /// Total number of refusals.
     refused: u64,
 }
 
 impl Budget {
-    /// A full one.
+    /// Creates a full bucket.
     pub(super) fn new(per_second: u64, depth: u64, now: BootTime) -> Self {
         Self { per_second, depth, left: depth, at: now, refused: 0 }
     }
@@ -29,7 +29,7 @@ impl Budget {
         }
     }
 
-    /// Takes `amount`, if there is as much.
+    /// Consumes `amount` tokens; returns `false` if there are too few.
     pub(super) fn take(&mut self, now: BootTime, amount: u64) -> bool {
         self.fill(now);
         let enough = self.left >= amount;
@@ -41,12 +41,14 @@ impl Budget {
         enough
     }
 
-    /// Whether the last refusal is the 1st, 2nd, 4th, 8th …: what is told of a flood.
+    /// Returns `true` if the last refusal was the 1st, 2nd, 4th, 8th and so on. Only these are reported
+    /// during a flood.
     pub(super) fn is_to_be_told(&self) -> bool {
         self.refused.is_power_of_two()
     }
 
-    /// Takes `amount` in any case; says how long to wait before the next, so that the rate is kept.
+    /// Consumes `amount` tokens even if there are too few. Returns the time to wait in order to keep to the
+    /// rate.
     pub(super) fn take_or_wait(&mut self, now: BootTime, amount: u64) -> Option<Micros> {
         if self.take(now, amount) {
             return None;

@@ -1,4 +1,5 @@
-//! What the actors of a process share about the fleet. Small locks, held for a moment; no lock is held over an await.
+//! The state of the fleet that the actors of a process share. Locks are small, held briefly, and never held
+//! across an await.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -24,9 +25,9 @@ use super::spoken::Spoken;
 use crate::clock::boot_now;
 use crate::swm::post::Post;
 
-/// Members whose points are kept at most.
+/// Maximum number of members whose network coordinates are stored.
 const POINTS_MAX: usize = 8_192;
-/// Members remembered as forgotten at most.
+/// Maximum number of removed members that are remembered.
 const FORGOTTEN_MAX: usize = 4_096;
 
 /// A connection to a member.
@@ -34,82 +35,85 @@ const FORGOTTEN_MAX: usize = 4_096;
 pub struct Linked {
     /// The connection.
     pub connection: Arc<PeerConnection>,
-    /// What is to be told over its gossip stream.
+    /// Queue of messages for the connection's gossip stream.
     pub(super) outbox: mpsc::Sender<Outgoing>,
-    /// Its tasks, ended when this is dropped by everybody.
+    /// The connection's tasks; aborted when the last reference is dropped.
     pub tasks: Arc<tokio_util::task::AbortOnDropHandle<()>>,
 }
 
-/// See the module.
+/// The state that the actors of a process share: own facts, views of other members, liveness and connections.
 pub struct Commons {
-    /// Who we are.
+    /// This member's identity.
     pub own: Identity,
     /// The endpoint.
     pub transport: Transport,
-    /// Takes control messages to and from the cores.
+    /// Routes control messages to and from the cores.
     pub post: Arc<Post>,
     /// Actor sessions.
     pub sessions: Sessions,
-    /// Answers questions of others about this process.
+    /// Answers other members' inspection requests about this process.
     pub inspector: OnceLock<Arc<dyn Inspector>>,
-    /// What was said to others.
+    /// Counters of the gossip sent to other members.
     pub spoken: Spoken,
     state: Mutex<OwnState>,
-    /// Version of our own facts, and how far others are told of it.
+    /// Latest version of this member's own facts. `flushed_version` is the version released for sending to
+    /// peers.
     written: watch::Sender<u64>,
     hurried: Mutex<Pacing>,
     version: watch::Sender<u64>,
     views: RwLock<Views>,
-    /// Grows with every change of a view of our own cluster.
+    /// Sequence number of the latest change to a view of a member of this cluster.
     relayed: watch::Sender<u64>,
-    /// How far the maps of the own cluster have come.
+    /// Log of the changes to the fact maps of this cluster's members. `address_changes` counts possible
+    /// changes of the addresses at which members can be dialled.
     changes: Mutex<maps::Changes>,
     roster: watch::Sender<u64>,
-    /// Grows with what is known of clusters and their members: who lives, who is connected, and facts that do not concern
-    /// their owner alone.
+    /// Counts changes to the knowledge of clusters and their members: liveness, connections, and facts that
+    /// concern more than their owner.
     known: watch::Sender<u64>,
     liveness: RwLock<BTreeMap<MemberId, (Identity, Liveness)>>,
-    /// Whoever looks at them keeps what he has seen; a change makes a new map.
+    /// The open connections. Copy-on-write, so a reader keeps a consistent snapshot.
     links: RwLock<Arc<BTreeMap<MemberId, Linked>>>,
     /// Members that relay for this one, the best first.
     relays: RwLock<Vec<MemberId>>,
-    /// Where members of other clusters can be dialled, as others say.
+    /// Addresses of members of other clusters, learned from hints.
     pub(super) foreign: Mutex<super::foreign::Foreign>,
-    /// Round trips asked for and answered.
+    /// Pending and completed round-trip measurements.
     pub(super) echoes: Mutex<super::echo::Echoes>,
-    /// Whether this member speaks for applications, and so needs to reach all clusters.
+    /// True if this member is the home of any application, and so must reach all clusters.
     home: AtomicBool,
-    /// Its home has a service with one replica for each node, and is to hear of all nodes.
+    /// True if this member's home has a service with one replica per node, and so needs the list of all
+    /// nodes.
     pub(crate) home_wants_nodes: AtomicBool,
-    /// Where this member is in the network, once it knows.
+    /// This member's network coordinate, once known. `link_changes` counts connections opened and closed.
     own_point: watch::Sender<Option<Coordinate>>,
     connected: watch::Sender<u64>,
-    /// Whom we ask for maps of others.
+    /// Outstanding requests for other members' fact maps, with the peer that was asked.
     asking: Mutex<Asking>,
-    /// Where others say that they are, each heard from itself.
+    /// Network coordinates of other members, each received directly from its owner.
     points: RwLock<BTreeMap<MemberId, Coordinate>>,
-    /// Members removed for good.
+    /// Members that were removed permanently.
     forgotten: Mutex<BTreeSet<MemberId>>,
-    /// Public keys of members whose facts were passed on.
+    /// Public keys of members whose facts were forwarded by other members.
     keys: Mutex<BTreeMap<MemberId, Vec<u8>>>,
 }
 
-/// Versions only grow, whoever comes last.
+/// Raises `number` to `to`. It never decreases, whatever the order of concurrent callers.
 fn raise(number: &watch::Sender<u64>, to: u64) {
     number.send_if_modified(|known| std::mem::replace(known, to.max(*known)) < to);
 }
 
-/// Keys of owners remembered at most; whoever is forgotten is asked for anew.
+/// Maximum number of cached public keys. An evicted key is requested again.
 const KEYS_MAX: usize = 8_192;
 
-/// Why facts that came sealed were not taken.
+/// The reason why signed facts were rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum LearnError {
-    /// They do not go on from what is known.
+    /// The delta does not continue from the stored version.
     State(StateError),
-    /// Their owner's key is not known here: they are to come from the beginning.
+    /// The owner's key is not known here, so its facts must be resent from the beginning.
     NoKey,
-    /// They are not their owner's.
+    /// The facts are not validly signed by their owner.
     Forged(String),
 }
 
@@ -120,7 +124,7 @@ impl std::fmt::Debug for Commons {
 }
 
 impl Commons {
-    /// Nothing known yet. `incarnation` must be higher than in any earlier life of this member.
+    /// Creates an empty state. `incarnation` must be higher than in any earlier life of this member.
     #[must_use]
     pub fn new(transport: Transport, post: Arc<Post>, sessions: Sessions, incarnation: u64) -> Arc<Self> {
         let (own, credentials) = (transport.identity(), transport.credentials());
@@ -161,7 +165,7 @@ impl Commons {
         })
     }
 
-    /// Life of this member's own map.
+    /// Returns the incarnation of this member's own fact map.
     pub(super) fn incarnation(&self) -> u64 {
         self.state().mark().incarnation
     }
@@ -170,7 +174,8 @@ impl Commons {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes this member's own facts; others hear of it soon. Returns whether anything is different.
+    /// Changes this member's own facts; peers receive the change at the next flush. Returns `true` if
+    /// anything changed.
     pub fn publish(&self, change: impl FnOnce(&mut OwnState)) -> bool {
         let (before, version) = {
             let mut state = self.state();
@@ -182,12 +187,12 @@ impl Commons {
         before != version
     }
 
-    /// Has others hear at once of what was published: nothing goes on before.
+    /// Sends the published facts to peers at once, for changes that block further progress.
     pub fn tell_now(&self) {
         raise(&self.version, *self.written.borrow());
     }
 
-    /// The same, if it does not come all the time: somebody waits for it.
+    /// Like `flush_facts`, but rate-limited. For changes that a user or peer is waiting for.
     pub fn tell_soon(&self) {
         let mut hurried = self.hurried.lock().unwrap_or_else(PoisonError::into_inner);
         if hurried.may_hurry(boot_now(), self.size()) {
@@ -195,19 +200,19 @@ impl Commons {
         }
     }
 
-    /// Members known of, dead or alive.
+    /// Returns the number of known members, dead or alive.
     fn size(&self) -> usize {
         self.liveness.read().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// Tells others of what is published, at the pace of a cluster of this size.
+    /// Flushes published facts in a loop, at a rate that depends on the size of the cluster.
     pub(super) async fn tell_paced(self: Arc<Self>) {
         let (mut written, mut pacing) = (self.written.subscribe(), Pacing::default());
-        // What was published before is told first.
+        // Start by flushing the facts that were published before this task began.
         written.mark_changed();
         while written.changed().await.is_ok() {
             if *written.borrow() == *self.version.borrow() {
-                // Others have heard already, in a hurry.
+                // An urgent flush has already sent this version.
                 continue;
             }
             let now = boot_now();
@@ -218,18 +223,19 @@ impl Commons {
         }
     }
 
-    /// Where others can be dialled may have changed.
+    /// Signals that the addresses of members may have changed.
     pub(super) fn touch_roster(&self) {
         self.roster.send_modify(|version| *version += 1);
     }
 
-    /// Follows how far others are told of this member's own facts.
+    /// Subscribes to the flushed version of this member's own facts.
     #[must_use]
     pub fn follow(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
     }
 
-    /// Takes facts signed by their owner, told by itself (`own_words`) or by another member of its cluster.
+    /// Applies facts signed by their owner. `from_owner` is true if the owner sent them, false if another
+    /// member of its cluster forwarded them.
     pub(super) fn learn_sealed(
         &self,
         now: BootTime,
@@ -237,7 +243,7 @@ impl Commons {
         own_words: bool,
     ) -> Result<(), LearnError> {
         let owner = sealed.owner.clone();
-        // The same facts come from several sides: only the first are worth a check.
+        // The same facts arrive from several peers: verify the signature only if they are new.
         let news = !sealed.delta.facts.is_empty()
             && self.with_views(|views| views.brings_news(owner.id, &sealed.delta));
         if news {
@@ -255,7 +261,7 @@ impl Commons {
             if news {
                 views.apply_sealed(now, sealed, own_words)
             } else {
-                // A sign of life, or what is known: its owner speaks, so all that is known of it is fresh.
+                // A heartbeat or a duplicate. It comes from the owner, so the owner's view is fresh.
                 let Delta { incarnation, from, to, .. } = sealed.delta;
                 views.apply(now, &owner, Delta { incarnation, from, to: to.min(from), facts: Vec::new() })
             }
@@ -263,7 +269,7 @@ impl Commons {
         self.change_view(&owner, for_all, apply).map_err(LearnError::State)
     }
 
-    /// The key that must have signed facts.
+    /// Returns the public key that must have signed these facts.
     fn key_of(&self, sealed: &SealedDelta) -> Result<Vec<u8>, LearnError> {
         let (owner, trust) = (&sealed.owner, self.transport.trust());
         if trust.is_member_revoked(owner.id) {
@@ -310,14 +316,15 @@ impl Commons {
             let number = self.changes.lock().unwrap_or_else(PoisonError::into_inner).note(owner.id, mark);
             raise(&self.relayed, number);
         }
-        // Who leads a cluster is told as a hint, too.
+        // Address hints also name the lead of each cluster, so a fact of general interest may change them.
         if before != address(&views) || (news && for_all) {
             self.touch_roster();
         }
         Ok(())
     }
 
-    /// Members known to live, and since when: what is known of these lives is fresh.
+    /// Marks the views of these members as fresh. Each member is known to be alive, in the life that began at
+    /// the given time.
     pub(super) fn refresh(&self, now: BootTime, members: impl Iterator<Item = (MemberId, u64)>) {
         let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
         for (member, started) in members {
@@ -325,8 +332,8 @@ impl Commons {
         }
     }
 
-    /// Forgets a member: its view, and what was believed of it. What others still say of it is not heard any more, until
-    /// it speaks for itself.
+    /// Removes a member's view and liveness. Gossip about the member is then ignored until the member itself
+    /// makes contact.
     pub(super) fn forget(&self, member: MemberId) {
         let mut forgotten = self.forgotten.lock().unwrap_or_else(PoisonError::into_inner);
         if forgotten.len() < FORGOTTEN_MAX {
@@ -340,24 +347,24 @@ impl Commons {
         self.touch();
     }
 
-    /// Something is known that was not: whoever follows looks again.
+    /// Signals to subscribers that the knowledge of the fleet has changed.
     pub fn touch(&self) {
         self.known.send_modify(|number| *number += 1);
     }
 
-    /// Grows with whatever is known of others.
+    /// Returns the number of changes to the knowledge of the fleet.
     #[must_use]
     pub fn known_number(&self) -> u64 {
         *self.known.borrow()
     }
 
-    /// Follows what is known of others: facts, connections, liveness.
+    /// Subscribes to changes of other members' facts, connections and liveness.
     #[must_use]
     pub fn follow_known(&self) -> watch::Receiver<u64> {
         self.known.subscribe()
     }
 
-    /// Tells all members that are connected where this one is.
+    /// Publishes this member's network coordinate to all connected members.
     pub fn set_own_point(&self, point: Coordinate) {
         self.own_point.send_replace(Some(point));
     }
@@ -366,13 +373,13 @@ impl Commons {
         self.own_point.subscribe()
     }
 
-    /// Where a member says that it is; `None` if it has not said so, or has named no point.
+    /// Returns the network coordinate of a member; `None` if it has published none, or an invalid one.
     #[must_use]
     pub fn point(&self, member: MemberId) -> Option<Coordinate> {
         self.points.read().unwrap_or_else(PoisonError::into_inner).get(&member).copied()
     }
 
-    /// A member says where it is.
+    /// Stores the network coordinate that a member has sent.
     pub(super) fn note_point(&self, member: MemberId, point: Coordinate) {
         let mut points = self.points.write().unwrap_or_else(PoisonError::into_inner);
         match point.checked() {
@@ -385,41 +392,42 @@ impl Commons {
         }
     }
 
-    /// Members that operators have removed for good.
+    /// Returns the members that operators have removed permanently.
     #[must_use]
     pub fn forgotten(&self) -> BTreeSet<MemberId> {
         self.forgotten.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether this member was forgotten, and has not spoken for itself since.
+    /// Returns `true` if `member` was removed and has not made contact since.
     pub(super) fn is_forgotten(&self, member: MemberId) -> bool {
         self.forgotten.lock().unwrap_or_else(PoisonError::into_inner).contains(&member)
     }
 
-    /// It speaks for itself.
+    /// Clears the removal of a member that has made contact itself.
     pub(super) fn remember(&self, member: MemberId) {
         self.forgotten.lock().unwrap_or_else(PoisonError::into_inner).remove(&member);
     }
 
-    /// Follows changes of the views of our own cluster.
+    /// Subscribes to changes of the views of this cluster's members.
     #[must_use]
     pub(super) fn follow_relayed(&self) -> watch::Receiver<u64> {
         self.relayed.subscribe()
     }
 
-    /// Whether the map of a member of our cluster, known so far to another, is news here.
+    /// Returns `true` if `mark`, a peer's version of the map of a member of this cluster, is newer than the
+    /// local one.
     pub(super) fn is_news(&self, owner: MemberId, mark: Mark) -> bool {
         owner != self.own.id
             && !self.is_forgotten(owner)
             && is_behind(self.mark(owner).unwrap_or_default(), mark)
     }
 
-    /// A map that was asked for has come, or part of it.
+    /// Records that a requested map, or a part of it, has arrived.
     pub(super) fn delivered(&self, owner: MemberId) {
         self.asking.lock().unwrap_or_else(PoisonError::into_inner).delivered(owner);
     }
 
-    /// Follows changes of where members can be dialled.
+    /// Subscribes to changes of the addresses at which members can be dialled.
     #[must_use]
     pub(super) fn follow_roster(&self) -> watch::Receiver<u64> {
         self.roster.subscribe()
@@ -430,35 +438,35 @@ impl Commons {
         read(&self.views.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A copy of one member's view.
+    /// Returns a clone of one member's view.
     #[must_use]
     pub fn view(&self, member: MemberId) -> Option<View> {
         self.with_views(|views| views.get(member).cloned())
     }
 
-    /// How far one member's map is known.
+    /// Returns the locally known version of one member's map.
     pub(super) fn mark(&self, member: MemberId) -> Option<Mark> {
         self.with_views(|views| views.get(member).map(View::mark))
     }
 
-    /// This member as others see it now.
+    /// Returns this member's own view, as other members see it now.
     #[must_use]
     pub fn own_view(&self, now: BootTime) -> View {
         self.state().as_view(&self.own, now)
     }
 
-    /// Says whether this member speaks for applications.
+    /// Records whether this member is the home of any application.
     pub fn set_home(&self, home: bool) {
         self.home.store(home, Ordering::Relaxed);
     }
 
-    /// Whether this member speaks for applications.
+    /// Returns `true` if this member is the home of any application.
     #[must_use]
     pub fn is_home(&self) -> bool {
         self.home.load(Ordering::Relaxed)
     }
 
-    /// What is believed of a member.
+    /// Returns the assumed liveness of a member.
     #[must_use]
     pub fn liveness(&self, member: MemberId) -> Option<Liveness> {
         self.liveness
@@ -468,7 +476,7 @@ impl Commons {
             .map(|(_, liveness)| *liveness)
     }
 
-    /// What is believed of all members known.
+    /// Returns all known members with their assumed liveness.
     #[must_use]
     pub fn members(&self) -> Vec<(Identity, Liveness)> {
         self.liveness.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
@@ -506,7 +514,7 @@ impl Commons {
         if let Some(before) = &before {
             relaying.withdraw(member, before.connection.stable_id());
         }
-        // Whether others than hubs relay is found at the next look.
+        // Only hubs count as relays at once; the next relay check decides for other members.
         if let Some(fresh) = fresh.filter(|fresh| !fresh.is_relayed()) {
             relaying.admit(&fresh, fresh.identity().is_hub());
         }
@@ -516,7 +524,7 @@ impl Commons {
         before
     }
 
-    /// Follows connections that come and go.
+    /// Subscribes to connections opening and closing.
     #[must_use]
     pub fn follow_links(&self) -> watch::Receiver<u64> {
         self.connected.subscribe()
@@ -532,7 +540,7 @@ impl Commons {
         *self.relays.write().unwrap_or_else(PoisonError::into_inner) = relays;
     }
 
-    /// Where members of `peer`'s cluster can be dialled, for `peer`.
+    /// Returns the address hints for `peer`: members of its own cluster, and the leads of other clusters.
     #[must_use]
     pub(super) fn hints_for(&self, peer: &Identity) -> Vec<Hint> {
         let Some(cluster) = peer.cluster() else { return Vec::new() };
@@ -557,13 +565,13 @@ impl Commons {
         self.transport.local_addr().ok()
     }
 
-    /// What this member says of itself under `key`.
+    /// Returns this member's own fact under `key`.
     #[must_use]
     pub fn own_fact(&self, key: &FactKey) -> Option<Fact> {
         self.state().fact(key).cloned()
     }
 
-    /// A fact of our own.
+    /// Publishes one fact of this member.
     pub fn publish_fact(&self, key: &FactKey, fact: Fact) {
         self.publish(|state| {
             state.set(key, fact);
@@ -571,7 +579,7 @@ impl Commons {
     }
 }
 
-/// What the streams of this process have to tell.
+/// Supplies the data that the gossip streams of this process send.
 impl Known for &Commons {
     fn version(&self) -> u64 {
         *self.version.borrow()
@@ -621,7 +629,7 @@ impl Known for &Commons {
     }
 
     fn hints_for(&self, peer: &Identity, _since: u64) -> Vec<Hint> {
-        // What is seen of others' addresses changes without a word of theirs.
+        // Observed addresses change without a new version from their owners, so `_since` cannot be used.
         Commons::hints_for(self, peer)
     }
 }

@@ -1,7 +1,7 @@
 //! Round trips measured by this process itself: a nonce goes out as a datagram, and the other end sends it back.
 //!
-//! QUIC tells smoothed round trips only, and on a link that carries much, only the mean of many. A single one tells how
-//! short a way can be, alike on links that carry much and on those that carry nothing.
+//! QUIC reports only a smoothed round-trip time, which on a busy link is the mean of many samples. Single
+//! samples reveal the minimum latency of a path, on busy and idle links alike.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -13,12 +13,12 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::commons::Commons;
 use super::link;
 
-/// Members asked at a time at most.
+/// Maximum number of members with a pending echo.
 const ASKED_MAX: usize = 8_192;
-/// An answer later than this is not waited for.
+/// Timeout of an echo.
 const LATE: Micros = Micros::from_secs(3);
 
-/// What was asked and not yet answered, and answers that nobody has taken yet.
+/// Pending echoes, and measured round trips that have not been collected yet.
 #[derive(Debug, Default)]
 pub(super) struct Echoes {
     asked: BTreeMap<MemberId, (u32, BootTime)>,
@@ -26,7 +26,7 @@ pub(super) struct Echoes {
 }
 
 impl Echoes {
-    /// Whether a member may be asked now: one question at a time.
+    /// Registers an echo to `member`. Returns `false` if one is still pending or the table is full.
     fn ask(&mut self, member: MemberId, nonce: u32, now: BootTime) -> bool {
         let waits = self.asked.get(&member).is_some_and(|(_, since)| now.since(*since) < LATE);
         let room = self.asked.len() < ASKED_MAX || self.asked.contains_key(&member);
@@ -39,12 +39,12 @@ impl Echoes {
 
     fn answered(&mut self, member: MemberId, nonce: u32, now: BootTime) {
         let Some((asked, since)) = self.asked.get(&member).copied() else { return };
-        // Of an earlier question, or made up.
+        // The reply belongs to an earlier echo, or is forged.
         if asked != nonce {
             return;
         }
         self.asked.remove(&member);
-        // Below what the clock can tell, it is still no round trip of nothing.
+        // A round trip below the clock's resolution must not be recorded as zero.
         let round_trip = Micros(now.since(since).0.max(1));
         let least = self.heard.entry(member).or_insert(round_trip);
         *least = (*least).min(round_trip);
@@ -57,7 +57,8 @@ impl Echoes {
 }
 
 impl Commons {
-    /// Measures the way to a connected member; [`Commons::take_echoes`] tells the answer. What is lost is not repeated.
+    /// Measures the round trip to a connected member; [`Commons::take_echoes`] returns the result. A lost
+    /// echo is not repeated.
     pub fn send_echo(&self, member: MemberId, now: BootTime) {
         let Some(connection) = self.link(member) else { return };
         let nonce = fastrand::u32(..);
@@ -71,7 +72,7 @@ impl Commons {
         self.echoes.lock().unwrap_or_else(PoisonError::into_inner).answered(member, nonce, now);
     }
 
-    /// Round trips measured since this was last asked, the least of each member.
+    /// Takes the shortest round trip to each member measured since the last call.
     #[must_use]
     pub fn take_echoes(&self, now: BootTime) -> BTreeMap<MemberId, Micros> {
         self.echoes.lock().unwrap_or_else(PoisonError::into_inner).take(now)

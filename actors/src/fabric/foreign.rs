@@ -1,9 +1,9 @@
 //! Connections to other clusters, so that homes and leads reach each other without a hub.
 //!
-//! A lead, and any member that speaks for applications, keeps a connection to the lead of each cluster it knows of.
-//! Where those are is told by hubs, by members of the own cluster, and by members of the other cluster that may no
-//! longer lead it. All of that are hints: who answers is proven by its certificate, and who leads by what it says of
-//! itself over its own connection.
+//! A lead, and any member that is the home of an application, keeps a connection to the lead of each known
+//! cluster. The addresses come from hubs, from members of the own cluster, and from members of the other
+//! cluster that may no longer lead it. They are only hints: a peer's certificate proves its identity, and
+//! only its own facts, sent over its own connection, show that it leads.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,21 +15,21 @@ use codeco_transport::is_relayed;
 
 use super::commons::Commons;
 
-/// Clusters of which addresses are remembered.
+/// Maximum number of clusters whose addresses are stored.
 const CLUSTERS_MAX: usize = 256;
-/// Members remembered of each, the newest last.
+/// Maximum number of members stored for each cluster; the newest comes last.
 const MEMBERS_MAX: usize = 4;
-/// Clusters to which connections are kept.
+/// Maximum number of clusters to which connections are kept.
 pub(super) const KEPT_MAX: usize = 64;
 
-/// Where members of other clusters can be dialled.
+/// Addresses of members of other clusters.
 #[derive(Debug, Default)]
 pub(super) struct Foreign {
     clusters: BTreeMap<ClusterName, Vec<(MemberId, SocketAddr)>>,
 }
 
 impl Foreign {
-    /// Takes a hint. Returns whether it is news.
+    /// Stores a hint. Returns `true` if it is new.
     fn take(&mut self, cluster: &ClusterName, member: MemberId, address: SocketAddr) -> bool {
         if self.clusters.len() >= CLUSTERS_MAX && !self.clusters.contains_key(cluster) {
             return false;
@@ -48,7 +48,7 @@ impl Foreign {
 }
 
 impl Commons {
-    /// Takes hints about members of other clusters.
+    /// Stores address hints about members of other clusters.
     pub(super) fn take_foreign(&self, hints: &[Hint]) {
         let mut news = false;
         let mut foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
@@ -64,7 +64,7 @@ impl Commons {
         }
     }
 
-    /// Leads of clusters other than `peer`'s, and where they can be dialled.
+    /// Returns the addresses of the leads of clusters other than `peer`'s.
     pub(super) fn foreign_hints(&self, peer: &Identity) -> Vec<Hint> {
         let links = self.links();
         let other =
@@ -75,7 +75,7 @@ impl Commons {
                 .filter_map(|view| {
                     let id = view.identity.id;
                     let seen = links.get(&id).map(|linked| linked.connection.remote_addr());
-                    // Where we see it, unless it says that others cannot dial it.
+                    // Prefer the observed address, unless the lead declares that it cannot be dialled.
                     let seen = seen.filter(|seen| !is_relayed(*seen) && !view.dials_out_only());
                     let address = seen.or_else(|| self.dialable(view, peer.cluster()))?;
                     Some((id, Hint { identity: view.identity.clone(), address }))
@@ -83,7 +83,7 @@ impl Commons {
                 .take(CLUSTERS_MAX)
                 .collect()
         });
-        // What was only told is passed on within the own cluster alone, so that a hint goes around no circle.
+        // Second-hand hints are forwarded only within the own cluster, so that a hint cannot circulate.
         if peer.cluster() == self.own.cluster() {
             let foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
             for (cluster, members) in &foreign.clusters {
@@ -98,7 +98,7 @@ impl Commons {
         hints.into_values().collect()
     }
 
-    /// Addresses to dial: of clusters to whose lead there is no connection.
+    /// Returns the addresses to dial in clusters whose lead is not connected.
     pub(super) fn foreign_to_dial(&self) -> Vec<(ClusterName, MemberId, SocketAddr)> {
         let links = self.links();
         let led: Vec<ClusterName> = self.with_views(|views| {
@@ -119,7 +119,7 @@ impl Commons {
             .collect()
     }
 
-    /// Where a member of another cluster can be dialled, as others say.
+    /// Returns the hinted address of a member of another cluster.
     pub(super) fn foreign_address(&self, member: MemberId) -> Option<SocketAddr> {
         let foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = foreign.clusters.values().flatten();

@@ -1,4 +1,4 @@
-//! Questions about a process, asked by another member over a stream of its own.
+//! Inspection requests: queries and commands that one member sends to another, each on its own stream.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use codeco_transport::{PeerConnection, StreamKind};
 
 use crate::process::Fault;
 
-/// How long a question may take in all.
+/// Total timeout of a request.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// A question.
+/// A request to another member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum InspectRequest {
-    /// Its events, as JSON.
+    /// Lists the member's events, as JSON.
     Events,
-    /// Its decisions about an application, or about all, as JSON.
+    /// Lists the member's decisions about one application, or about all, as JSON.
     Decisions(Option<(Namespace, AppName)>),
-    /// Its actors, as JSON.
+    /// Lists the member's actors, as JSON.
     Actors,
     /// The end of a container's log.
     Logs {
@@ -29,66 +29,68 @@ pub enum InspectRequest {
         replica: ReplicaId,
         /// The container; `None` is the first.
         container: Option<String>,
-        /// At most so many bytes.
+        /// Maximum number of bytes.
         tail_bytes: u32,
     },
     /// Makes an actor panic; only where faults are enabled.
     Panic {
         /// The actor's path, or its last part.
         actor: String,
-        /// How often.
+        /// Number of panics.
         times: u32,
     },
-    /// A certificate for the asker's own identity, for a new key or the old one.
+    /// Requests a certificate for the caller's own identity, for a new key or the old one.
     Renew {
         /// PKCS#10 request, DER.
         signing_request: Vec<u8>,
     },
     /// A fault of the process or its network; only where faults are enabled.
     Fault(Fault),
-    /// Keeps work away from the node asked, has its work moved away, or lets work come again; answered once that is on
-    /// its disk.
+    /// Cordons, drains or uncordons the node. Answered once the change is persisted.
     Upkeep(codeco_placement::ledger::Upkeep),
-    /// Of the lead: that a node is no member any more. Answered once that is on its disk.
+    /// Asks the lead to remove a node from its cluster. Answered once the change is persisted.
     Unenrol {
         /// The node.
         node: MemberId,
-        /// Whether an operator says that nothing of it runs.
+        /// True if an operator asserts that none of the node's copies runs.
         forced: bool,
     },
-    /// That a member is to be forgotten.
+    /// Makes the receiver forget a member.
     Forget(MemberId),
-    /// Its links, as JSON.
+    /// Lists the member's links, as JSON.
     Links,
-    /// What it finds when it looks after itself, as JSON.
+    /// Runs the member's health checks and returns the results as JSON.
     Doctor,
-    /// An operator's word: the majority of the voters is lost for good, and the node asked votes alone from now on.
+    /// An operator's order: a majority of the voters is permanently lost, and the receiver becomes the only
+    /// voter.
     ReplaceElectorate {
-        /// Highest version of an electorate of its cluster that the asker has seen.
+        /// Highest electorate version of the cluster that the caller has seen.
         version: u64,
-        /// Highest term of its cluster that the asker has seen.
+        /// Highest term of the cluster that the caller has seen.
         term: codeco_protocol::token::Term,
     },
-    /// The list of authorities and revocations it goes by, signed. Every member may ask.
+    /// Returns the signed list of authorities and revocations that the member uses. Any member may ask.
     Trust,
-    /// When its present life began: eight bytes, little-endian. Every member may ask; those of protocol version 1 do, later ones
-    /// hear it when they connect.
+    /// Returns the start of the member's current life: eight bytes, little-endian. Any member may ask. Only
+    /// members of protocol version 1 do; later versions receive the value when they connect.
     Life,
-    /// The applications it speaks for, after the one named: [`AppPages`](crate::acm::apps::AppPages).
+    /// Lists the applications that the member owns, after the given uid:
+    /// [`AppPages`](crate::acm::apps::AppPages).
     Apps(Option<codeco_protocol::ids::AppUid>),
-    /// Of the lead, an operator's word: the nodes that its brake misses are gone. Answered with how many replicas are placed
-    /// anew, eight bytes, little-endian.
+    /// An operator's assertion to the lead that the missing nodes that engaged its brake are gone. Returns
+    /// the number of replicas that are placed again: eight bytes, little-endian.
     ReleaseBrake,
-    /// Has the node asked stop for good: it says good-bye, and its process ends. Refused unless it is drained and has
-    /// nothing left.
+    /// Stops the node permanently: it announces its departure and its process exits. Refused unless the node
+    /// is drained and has no copies left.
     Leave,
-    /// Of the lead: what it would have done with pods that another scheduler places, as JSON.
+    /// Asks the lead for the placements it would have chosen for pods that another scheduler places, as JSON.
     Shadow,
-    /// Of the lead: better places for what runs in its cluster, as JSON ([`RebalanceView`](crate::acm::api::RebalanceView)).
+    /// Asks the lead for a rebalancing plan for its cluster, as JSON
+    /// ([`RebalanceView`](crate::acm::api::RebalanceView)).
     Rebalance {
-        /// Whether the moves are to be made.
+        /// True if the moves are to be started.
         apply: bool,
-        /// Most moves.
+        /// Maximum number of moves.
         moves: u32,
     },
     /// A container's log from a mark on: a line with the next mark, then the bytes.
@@ -97,7 +99,7 @@ pub enum InspectRequest {
         replica: ReplicaId,
         /// The container; `None` is the first.
         container: Option<String>,
-        /// At most so many bytes where there is no mark yet.
+        /// Maximum number of bytes if there is no mark yet.
         tail_bytes: u32,
         /// The end of the last answer.
         after: Option<LogMark>,
@@ -112,7 +114,7 @@ impl WireMessage for InspectRequest {
     codeco_protocol::codec!();
 }
 
-/// An answer: bytes whose form the question defines, or why not.
+/// A reply: bytes in the format that the request defines, or the reason for a refusal.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct InspectReply(pub Result<Vec<u8>, String>);
 
@@ -122,25 +124,26 @@ impl WireMessage for InspectReply {
     codeco_protocol::codec!();
 }
 
-/// Answers questions.
+/// Answers inspection requests.
 #[async_trait]
 pub trait Inspector: Send + Sync + 'static {
-    /// Answers a question of `from`, an authenticated member. Must check what that member may ask.
+    /// Answers a request of `from`, an authenticated member. Must check that this member may make the
+    /// request.
     async fn answer(&self, from: &Identity, request: InspectRequest) -> Result<Vec<u8>, String>;
 }
 
-/// Why a question has no answer.
+/// Failure of an inspection request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InspectError {
-    /// The member cannot be asked.
+    /// The member is unreachable.
     #[error("cannot be reached: {0}")]
     Unreachable(String),
-    /// The member said no.
+    /// The member refused the request.
     #[error("{0}")]
     Refused(String),
 }
 
-/// Asks the member at the other end.
+/// Sends a request to the member at the other end of `peer` and waits for the reply.
 ///
 /// # Errors
 /// [`InspectError`].

@@ -1,4 +1,4 @@
-//! The tasks of one connection.
+//! The tasks of one connection: sending and receiving gossip, probes, and incoming streams.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,29 +22,30 @@ use super::links::LinksMessage;
 use crate::clock::boot_now;
 use crate::supervision::ChildRef;
 
-/// A stream that is silent for this long hangs.
+/// A gossip stream that is silent for this long is considered hung.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// How long a gossip frame may take.
+/// Timeout for reading or writing one frame.
 const FRAME_DEADLINE: Duration = Duration::from_secs(10);
-/// Probes of one peer taken in a second; an honest one sends a few.
+/// Probes accepted from one peer per second; a well-behaved peer sends only a few.
 const PROBES_PER_SECOND: u64 = 200;
-/// Gossip frames of one peer taken in a second.
+/// Gossip frames accepted from one peer per second.
 const FRAMES_PER_SECOND: u64 = 500;
-/// Rumors of one peer taken in a second; when a cluster heals, each member has one of every other.
+/// Rumors accepted from one peer per second. After a partition heals, each member has a rumor about every
+/// other one.
 const RUMORS_PER_SECOND: u64 = 2_000;
-/// Streams one peer may open in a second.
+/// Streams that one peer may open per second.
 const STREAMS_PER_SECOND: u64 = 50;
-/// Between two questions for all facts of one owner.
+/// Minimum interval between requests for all facts of one owner.
 const ASK_AGAIN: Micros = Micros::from_secs(5);
-/// Streams of one peer served at a time.
+/// Maximum number of streams of one peer that are served concurrently.
 const STREAMS_MAX: usize = 64;
 
-/// Which side opens the actor session of a pair: a node to its lead, a lead to a hub.
+/// The side that opens the actor session of a connection: a node opens it to its lead, a lead to a hub.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SessionRole {
-    /// We open it.
+    /// This side opens the session.
     Open,
-    /// The other side does, if it wants one.
+    /// The peer opens the session, if it needs one.
     Wait,
 }
 
@@ -73,12 +74,12 @@ pub(super) async fn run(
 /// Delivers a message that must not be lost, also while the actor is being restarted.
 async fn tell(links: &ChildRef<LinksMessage>, message: LinksMessage) {
     if let Some(running) = links.running().await {
-        // The supervisor has given up on the actor, or the process stops: nobody is left to be told.
+        // The send fails only if the supervisor has given up on the actor or the process is stopping.
         let _ = running.send(message);
     }
 }
 
-/// Tells this peer our own facts, and what else [`Talk`] has to say.
+/// Sends gossip to this peer: the own facts, and all other messages that [`Talk`] produces.
 async fn spread(
     commons: Arc<Commons>,
     connection: Arc<PeerConnection>,
@@ -93,7 +94,7 @@ async fn spread(
     let Ok((mut send, _recv)) = connection.open_bi(StreamKind::Gossip).await else { return };
     let mut talk = Talk::new(peer.clone(), passes, boot_now());
     loop {
-        // Whatever changes from here on wakes it again.
+        // Any change from here on wakes the loop again.
         version.mark_unchanged();
         relayed.mark_unchanged();
         roster.mark_unchanged();
@@ -111,7 +112,7 @@ async fn spread(
             }
         }
         let wait = Duration::from_micros(talk.next().since(boot_now()).0);
-        // The senders live as long as the commons, so these never fail.
+        // The watch senders live as long as the shared state, so `changed` never fails.
         let outgoing = tokio::select! {
             _ = version.changed() => None,
             _ = relayed.changed(), if talk.follows_others() => None,
@@ -131,7 +132,8 @@ async fn spread(
     }
 }
 
-/// A stream that cannot be written to has ended; its connection tells why.
+/// Writes one gossip message. The error is dropped: the stream has ended, and the connection reports the
+/// reason.
 async fn write(commons: &Commons, send: &mut SendStream, message: &GossipMessage) -> Result<(), ()> {
     codeco_transport::write_frame(send, message, FRAME_DEADLINE).await.map_err(drop)?;
     commons.spoken.message(message);
@@ -149,10 +151,10 @@ async fn probes(commons: Arc<Commons>, connection: Arc<PeerConnection>, links: C
             continue;
         }
         match wire::decode::<Probe>(&datagram) {
-            // Answered here and now: no queue of this process is part of what the other end measures.
+            // Reply directly, so that the peer's measurement includes no queueing in this process.
             Ok(Probe::Echo { nonce }) => send_on(&connection, Probe::Echoed { nonce }),
             Ok(Probe::Echoed { nonce }) => commons.note_echo(from, nonce, boot_now()),
-            // A probe lost on a full mailbox is like one lost on the way.
+            // Dropping a probe on a full mailbox is equivalent to packet loss.
             Ok(probe) => drop(links.try_send(LinksMessage::Probe { from, probe })),
             Err(error) => tracing::debug!(peer = %connection.identity(), %error, "datagram cannot be read"),
         }
@@ -205,7 +207,7 @@ async fn streams(
     }
 }
 
-/// Hears what this peer says of itself, and what it passes on.
+/// Receives gossip from this peer: its own facts, and those that it forwards.
 async fn hear(
     commons: Arc<Commons>,
     connection: Arc<PeerConnection>,
@@ -219,7 +221,7 @@ async fn hear(
     let mut rumors_left = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND, boot_now());
     let mut asked: BTreeMap<MemberId, BootTime> = BTreeMap::new();
     loop {
-        // One that says too much is heard more slowly: what it sends waits at its own end.
+        // Throttle a peer that sends too much: flow control makes its messages queue on its own side.
         if let Some(wait) = frames.take_or_wait(boot_now(), 1) {
             if frames.is_to_be_told() {
                 let problem = "more gossip than a member has to tell: it is held back";
@@ -230,7 +232,8 @@ async fn hear(
         let message = match codeco_transport::read_frame::<GossipMessage>(&mut recv, SILENCE_MAX).await {
             Ok(message) => message,
             Err(error) => {
-                // Without its gossip a connection is of no use: the peer may dial again, and start afresh.
+                // A connection is useless without its gossip stream. The peer may dial again and start
+                // afresh.
                 match RefusalReason::of_message(&error) {
                     Some(reason) => connection.refuse(reason, &format!("gossip: {error}")),
                     None => tracing::debug!(%peer, %error, "gossip stream ended"),
@@ -264,7 +267,7 @@ async fn hear(
                 if sealed.owner != commons.own
                     && let Some(answer) = hear_relayed(&commons, &connection, &mut asked, sealed)
                 {
-                    // One that does not fit is asked for again with the next change of that map.
+                    // If the outbox is full, the request is repeated at the next change of that map.
                     drop(outbox.try_send(answer));
                 }
             }
@@ -293,12 +296,13 @@ async fn hear(
                     }
                     fits
                 });
-                // Views that differ are exchanged: what is lost on a full mailbox comes again.
+                // Rumors dropped on a full mailbox are recovered when differing membership views are
+                // exchanged.
                 drop(links.try_send(LinksMessage::Rumors { from, rumors: taken }));
             }
             GossipMessage::Point(point) => commons.note_point(peer.id, point),
             GossipMessage::Hints(hints) => {
-                // Hints come again; those lost on a full mailbox are no loss.
+                // Hints are resent, so dropping them on a full mailbox is harmless.
                 drop(links.try_send(LinksMessage::Hints { from: peer.clone(), hints }));
             }
             GossipMessage::Sealed(_)
@@ -314,8 +318,9 @@ async fn hear(
     }
 }
 
-/// Takes facts that another member passes on. Either it is as far as we are now, or it is told where we are. What
-/// their owner has not signed is counted and told, and changes nothing.
+/// Applies facts that the peer forwards. Either records the peer's version of the map, or requests the map
+/// from the local version on. Facts without a valid signature of their owner are counted and reported, and
+/// change nothing.
 fn hear_relayed(
     commons: &Commons,
     connection: &PeerConnection,
@@ -325,7 +330,7 @@ fn hear_relayed(
     let (owner, delta) = (sealed.owner.clone(), &sealed.delta);
     let theirs = Mark { incarnation: delta.incarnation, version: delta.to };
     if commons.is_forgotten(owner.id) {
-        // As if it were known: it is not told again.
+        // Record the version as if the facts were stored, so that they are not forwarded again.
         return Some(Outgoing::PeerHas(vec![(owner.id, theirs)]));
     }
     match commons.learn_sealed(boot_now(), sealed, false) {
@@ -342,7 +347,7 @@ fn hear_relayed(
             Some(Outgoing::Ask(owner.id, ours))
         }
         Err(error) => {
-            // From the beginning, and not again and again.
+            // Request the map from the beginning, but not too often.
             let now = boot_now();
             let lately = asked.get(&owner.id).is_some_and(|at| now.since(*at) < ASK_AGAIN);
             if lately || asked.len() >= LIST_MAX {
@@ -374,7 +379,7 @@ async fn join_session(
     }
 }
 
-/// Answers one question.
+/// Answers one inspection request.
 async fn answer(commons: &Commons, connection: &PeerConnection, mut send: SendStream, mut recv: RecvStream) {
     let from = connection.identity();
     let request = match codeco_transport::read_frame::<InspectRequest>(&mut recv, FRAME_DEADLINE).await {
@@ -400,19 +405,21 @@ async fn answer(commons: &Commons, connection: &PeerConnection, mut send: SendSt
         tracing::debug!(peer = %from, %error, "answer not sent");
         return;
     }
-    // A finished stream is all the asker waits for; if it has gone, so be it.
+    // The caller only waits for the stream to finish. Errors mean that the caller is gone, and are ignored.
     let _ = send.finish();
     let _ = send.stopped().await;
 }
 
-/// What the authority has said of itself and of the revoked. No secret: it proves itself.
+/// Returns the signed list of authorities and revocations. It is not secret, and its signature authenticates
+/// it.
 fn trust_list(commons: &Commons) -> Result<Vec<u8>, String> {
     let signed = commons.transport.trust().signed();
     let signed = signed.ok_or_else(|| "no list of authorities and revocations is known here".to_owned())?;
     wire::encode(&signed).map_err(|e| e.to_string())
 }
 
-/// Leaves a rumor for the gossip stream; one that does not fit is made up for when views are exchanged.
+/// Queues a rumor for a member's gossip stream. A rumor dropped on a full queue is recovered when views are
+/// exchanged.
 pub(super) fn tell_rumor(commons: &Commons, to: MemberId, rumor: Rumor) {
     if let Some(linked) = commons.links().get(&to)
         && linked.outbox.try_send(Outgoing::Rumor(rumor)).is_err()
@@ -421,7 +428,7 @@ pub(super) fn tell_rumor(commons: &Commons, to: MemberId, rumor: Rumor) {
     }
 }
 
-/// Sends a probe; a lost one is like one lost on the way.
+/// Sends a probe to a member. A failure to send is treated like packet loss.
 pub(super) fn send_probe(commons: &Commons, to: MemberId, probe: Probe) {
     if let Some(connection) = commons.link(to) {
         commons.spoken.probe();
@@ -429,7 +436,7 @@ pub(super) fn send_probe(commons: &Commons, to: MemberId, probe: Probe) {
     }
 }
 
-/// As above, over this connection.
+/// Sends a probe over the given connection.
 pub(super) fn send_on(connection: &PeerConnection, probe: Probe) {
     if let Ok(bytes) = wire::encode(&probe)
         && let Err(error) = connection.send_datagram(bytes.into())

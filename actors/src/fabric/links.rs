@@ -1,4 +1,4 @@
-//! The actor that keeps the connections.
+//! The `links` actor, which maintains this member's connections and drives the membership core.
 
 mod dialling;
 
@@ -26,126 +26,127 @@ use crate::mailbox::Tracked;
 use crate::supervision::{ChildRef, ChildSlot, ChildSpec, Policy, StartError};
 use codeco_membership::spread::talk::OUTBOX_MAX;
 
-/// Messages waiting for the actor at most.
+/// Capacity of the actor's mailbox.
 const MAILBOX_MAX: u64 = 8_192;
-/// Between two looks at who lives.
+/// Interval between refreshes of live members' views, dial targets and relays.
 const REFRESH: Micros = Micros::from_millis(500);
-/// Between two looks at the time at least, and at most.
+/// Minimum interval between ticks; `TICK_MAX` is the maximum.
 const TICK: Duration = Duration::from_millis(75);
 const TICK_MAX: Duration = Duration::from_millis(300);
-/// How long it looks often after something about connections has changed.
+/// Time for which the actor ticks at its fastest rate after a connection has changed.
 const LIVELY: Micros = Micros::from_secs(3);
-/// How long a session may be missing before the member with the lower id opens it.
+/// Time for which a session may be missing before the member with the lower id opens it.
 const SESSION_MISSING: Micros = Micros::from_millis(300);
-/// And before the other one does.
+/// Time for which a session may be missing before the member with the higher id opens it.
 const SESSION_MISSING_LONG: Micros = Micros::from_millis(1_500);
-/// Both double with each try, so many times.
+/// Both delays double with each attempt, up to this many times.
 const SESSION_TRIES_MAX: u32 = 4;
-/// Members dialled at most.
+/// Maximum number of members to dial.
 const TARGETS_MAX: usize = 1_024;
 
-/// The rest of the process, as the connections see it.
+/// The interface through which the `links` actor queries and notifies the rest of the process.
 pub trait Watcher: Send + Sync + 'static {
-    /// Who the lead of our cluster is, as far as known. A session is opened to it.
+    /// Returns the lead of this cluster, if known. A session is opened to it.
     fn lead(&self) -> Option<MemberId>;
-    /// Members of our cluster to which connection and session are kept, whoever our neighbours are.
+    /// Returns the members of this cluster that always need a connection and a session, even if they are not
+    /// ring neighbours.
     fn kept(&self) -> Vec<MemberId> {
         self.lead().into_iter().collect()
     }
-    /// A member is believed to be otherwise than before.
+    /// Called when the liveness of a member changes.
     fn changed(&self, member: &Identity, liveness: Liveness);
-    /// This member hears nobody (`true`), or somebody again.
+    /// Called with `true` when this member can reach no other, and with `false` when it can again.
     fn cut_off(&self, cut_off: bool);
-    /// A later process has this identity, as after a copy of the disk. Called once.
+    /// Called once if a later process has the same identity, for example after the disk was cloned.
     fn superseded(&self);
-    /// Where members of our cluster can be dialled: to be kept for the next start.
+    /// Called with the addresses of this cluster's members, to be saved for the next start.
     fn peers_known(&self, peers: Vec<SocketAddr>);
 }
 
-/// Whom to connect to, and whom to tell.
+/// Configuration of the `links` actor.
 #[derive(Clone)]
 pub struct LinksConfig {
     /// Hubs to dial.
     pub hubs: Vec<SocketAddr>,
     /// Members of our cluster to dial, besides those that gossip names.
     pub peers: Vec<SocketAddr>,
-    /// Hubs or leads to dial that are to relay, before any other.
+    /// Hubs or leads to dial and to prefer as relays.
     pub relays: Vec<SocketAddr>,
-    /// The rest of the process.
+    /// Callbacks into the rest of the process.
     pub watcher: Arc<dyn Watcher>,
-    /// How members of our cluster observe each other.
+    /// Configuration of failure detection within the cluster.
     pub membership: RingConfig,
     /// Seed of the back-off's jitter.
     pub seed: u64,
 }
 
-/// What the actor takes.
+/// Messages of the `links` actor.
 #[derive(Debug)]
 pub enum LinksMessage {
     /// A connection is up, dialled or accepted.
     Up(Box<PeerConnection>),
-    /// Somebody to dial was reached.
+    /// Dialling the target at this address succeeded.
     Dialled(SocketAddr, Box<PeerConnection>),
     /// Dialling failed.
     DialFailed {
-        /// Whom: the address it is listed under.
+        /// The address under which the target is listed.
         target: SocketAddr,
-        /// Which way.
+        /// The route that was tried.
         way: Way,
-        /// How.
+        /// The cause of the failure.
         error: ConnectError,
     },
     /// A connection has ended.
     Ended {
         /// The member.
         member: MemberId,
-        /// Which connection.
+        /// Identifies the connection.
         stable_id: usize,
-        /// How.
+        /// The reason why it ended.
         end: ConnectionEnd,
     },
     /// A probe arrived.
     Probe {
-        /// From whom.
+        /// The sender.
         from: MemberId,
         /// The probe.
         probe: Probe,
     },
     /// Rumors arrived.
     Rumors {
-        /// From whom.
+        /// The sender.
         from: MemberId,
         /// The rumors.
         rumors: Vec<Rumor>,
     },
-    /// A member that is wanted could not be reached.
+    /// A member that had to be dialled could not be reached.
     Unreached {
-        /// Which.
+        /// The member.
         member: MemberId,
-        /// The way that was tried, if there was one.
+        /// The route that was tried, if any.
         way: Option<Way>,
     },
     /// A member is to be forgotten.
     Forget(MemberId),
-    /// A member says where others can be dialled.
+    /// Address hints arrived.
     Hints {
-        /// Which member.
+        /// The sender.
         from: Identity,
-        /// Where.
+        /// The addresses of other members.
         hints: Vec<Hint>,
     },
     /// Time has passed.
     Tick,
-    /// Fail, to see what happens.
+    /// Panics, to test supervision.
     Panic,
 }
 
-/// A session that is wanted.
+/// A session that is needed but not open.
 #[derive(Debug, Clone, Copy)]
 struct Missing {
-    /// Since when nobody tries to open it.
+    /// Time since which no attempt to open the session has been in progress.
     since: BootTime,
-    /// How often it was tried.
+    /// Number of attempts so far.
     tries: u32,
 }
 
@@ -158,16 +159,16 @@ struct LinksActor {
 
 struct LinksState {
     membership: Ring,
-    /// Where members of our cluster can be dialled.
+    /// Addresses of this cluster's members.
     addresses: BTreeMap<MemberId, (Identity, SocketAddr)>,
     next_refresh: BootTime,
     targets: BTreeMap<SocketAddr, Target>,
     routes: Routes,
     rng: fastrand::Rng,
     session_with: Option<MemberId>,
-    /// Members with which a session is wanted and missing.
+    /// Members with which a session is needed but not open.
     missing: BTreeMap<MemberId, Missing>,
-    /// Until when it looks often, because something about connections has changed.
+    /// The actor ticks at its fastest rate until then, because a connection has changed.
     lively: BootTime,
     tasks: Vec<AbortOnDropHandle<()>>,
 }
@@ -256,7 +257,7 @@ impl Actor for LinksActor {
     ) -> Result<(), ActorProcessingErr> {
         let now = boot_now();
         let message = message.open();
-        // The membership itself says when it wants to look again.
+        // The membership core schedules its own ticks, so its messages need no fast ticking.
         if !matches!(message, LinksMessage::Tick | LinksMessage::Probe { .. } | LinksMessage::Rumors { .. }) {
             state.lively = now + LIVELY;
         }
@@ -298,7 +299,7 @@ impl Actor for LinksActor {
                 self.judge(now, MembershipInput::DialFailed(member), state);
             }
             LinksMessage::Forget(member) => {
-                // Nobody forgets whom he hears.
+                // A member that is alive is not removed.
                 let alive = Some(Liveness::Alive);
                 if self.commons.liveness(member) != alive && state.membership.liveness(member) != alive {
                     self.forget(now, member, state);
@@ -345,7 +346,8 @@ impl LinksActor {
         Err(ConnectError::NotTrusted { addr, reason, detail: detail.to_owned() })
     }
 
-    /// The other side of [`Self::screen`]. Only a hub or the own cluster is believed: the word ends this node's leases.
+    /// Handles being refused by a peer's [`Self::screen`]. Only a hub or the own cluster is trusted here,
+    /// because being superseded ends this node's leases.
     fn refused_by(&self, peer: &Role, reason: RefusalReason) {
         let is_believed = *peer == Role::Hub || *peer == self.commons.own.role;
         if reason == RefusalReason::Superseded && is_believed && self.commons.post.supersede() {
@@ -353,8 +355,8 @@ impl LinksActor {
         }
     }
 
-    /// A connection is up. Where there are two between the same lives of two members, both sides keep the one that is not
-    /// relayed, else the one dialled by the lower id, so that they agree without a word.
+    /// Registers a new connection. If the same lives of two members have two connections, both sides keep the
+    /// direct one, or else the one dialled by the lower id, so that they agree without negotiation.
     fn up(&self, now: BootTime, connection: PeerConnection, state: &mut LinksState) {
         let connection = Arc::new(connection);
         let identity = connection.identity().clone();
@@ -404,7 +406,8 @@ impl LinksActor {
         self.judge(now, MembershipInput::Connected(identity), state);
     }
 
-    /// A node opens a session to its lead, a lead to every hub, and who has dialled a node of another cluster to that.
+    /// Decides which side opens the session: a node to its lead, a lead to every hub, and between clusters
+    /// the side that dialled.
     fn session_role(&self, peer: &Identity, dialled: bool) -> SessionRole {
         let lead = self.config.watcher.lead();
         let to_my_lead = lead == Some(peer.id) && peer.cluster() == self.commons.own.cluster();
@@ -418,7 +421,8 @@ impl LinksActor {
         }
     }
 
-    /// The lead has become known, or has changed, after connections were made.
+    /// Opens the sessions that are needed when the lead becomes known, or changes, after connections were
+    /// made.
     fn follow_lead(&self, state: &mut LinksState) {
         let lead = self.config.watcher.lead();
         if lead.is_none() || lead == state.session_with {
@@ -437,8 +441,8 @@ impl LinksActor {
         }
     }
 
-    /// Sessions between voters, and such as were lost while their connection stayed. The member with the lower id opens
-    /// one; the other only if that does not happen.
+    /// Opens missing sessions: those between voters, and those that were lost while their connection stayed
+    /// up. The member with the lower id opens a session; the other does so only if that fails to happen.
     fn find_missing_sessions(&self, now: BootTime, state: &mut LinksState) {
         let lead = self.config.watcher.lead();
         let i_lead = lead == Some(self.commons.own.id);
@@ -456,7 +460,7 @@ impl LinksActor {
         for (member, connection) in wanted {
             let missing = state.missing.entry(member).or_insert(Missing { since: now, tries: 0 });
             if self.commons.sessions.is_opening(connection.identity()) {
-                // Another attempt would end that one, and be ended by the next.
+                // A new attempt would abort the one in progress, and be aborted by the next in turn.
                 missing.since = now;
                 continue;
             }
@@ -487,7 +491,7 @@ impl LinksActor {
             ConnectionEnd::ByPeer { reason: CloseReason::Shutdown | CloseReason::Removed, .. } => {
                 Parting::Left
             }
-            // It will not come back: nobody else lets it in either.
+            // A revoked member will not come back: every other member refuses it too.
             ConnectionEnd::ByUs if self.commons.transport.trust().revoked(current.chain()).is_some() => {
                 Parting::Left
             }
@@ -507,7 +511,7 @@ impl LinksActor {
         }
     }
 
-    /// Removes a member for good, and what is left of a connection that nobody answers on.
+    /// Removes a member permanently, and closes its unresponsive connection if one is left.
     fn forget(&self, now: BootTime, member: MemberId, state: &mut LinksState) {
         if let Some(linked) = self.commons.set_link(member, None) {
             linked.connection.close(CloseReason::Removed);
@@ -519,7 +523,7 @@ impl LinksActor {
         state.targets.retain(|_, target| target.who != Some(member) || target.is_kept());
     }
 
-    /// Members of our own cluster that others know of.
+    /// Stores address hints. Hints about this cluster are accepted only from hubs and from its own members.
     fn hints(&self, now: BootTime, from: &Identity, hints: Vec<Hint>, state: &mut LinksState) {
         let own = &self.commons.own;
         let hints = self.commons.read_hints(hints);
@@ -545,7 +549,8 @@ impl LinksActor {
         }
     }
 
-    /// What is known of those who live is fresh; and the lead is kept in reach, whoever our neighbours are.
+    /// Marks the views of live members as fresh, and keeps the lead connected even if it is not a ring
+    /// neighbour.
     fn refresh(&self, now: BootTime, state: &mut LinksState) {
         if state.next_refresh > now {
             return;
@@ -559,7 +564,7 @@ impl LinksActor {
         self.tend_relays(now, state);
     }
 
-    /// The membership has no use for a connection; sessions may.
+    /// Closes a connection that the membership core no longer needs, unless a session needs it.
     fn let_go(&self, member: MemberId) {
         let lead = self.config.watcher.lead();
         if lead == Some(self.commons.own.id) || self.config.watcher.kept().contains(&member) {
@@ -598,7 +603,7 @@ impl LinksActor {
 async fn accept(commons: Arc<Commons>, myself: ChildRef<LinksMessage>) {
     while let Some(connection) = commons.transport.accept().await {
         let Some(running) = myself.running().await else { return };
-        // The actor has just failed: the peer dials again.
+        // The send fails only if the actor has just failed; the peer then dials again.
         let _ = running.send(LinksMessage::Up(Box::new(connection)));
     }
 }
@@ -606,7 +611,7 @@ async fn accept(commons: Arc<Commons>, myself: ChildRef<LinksMessage>) {
 async fn tick(myself: ChildRef<LinksMessage>, alarm: Arc<Alarm>) {
     loop {
         if alarm.goes_off(TICK, TICK_MAX).await {
-            // A tick lost on a full mailbox is made up by the next.
+            // A tick dropped on a full mailbox is made up for by the next one.
             let _ = myself.try_send(LinksMessage::Tick);
         }
     }

@@ -1,11 +1,12 @@
-//! The fabric: this member's connections, and what it knows of others through them.
+//! The fabric: this member's connections, and the gossip about other members that arrives over them.
 //!
-//! [`Commons`] holds what many actors read: views of other members, who is alive, the connections themselves, and
-//! this member's own facts. The `links` actor keeps the connections: it dials whom it should, accepts whom it may,
-//! and has the membership core judge who is alive. Each connection has a handful of small tasks of its own
-//! (`link.rs`): gossip out (what is said: `talk.rs`, `passing.rs`), gossip in, probes, streams, its end. Whoever cannot be
-//! dialled is reached through a relay
-//! (`routes.rs`, `relays.rs`).
+//! [`Commons`] holds the state that many actors read: views of other members, liveness, the connections, and
+//! this member's own facts. The `links` actor maintains the connections: it dials and accepts peers, and
+//! drives the membership core, which detects failures.
+//!
+//! Each connection has a few small tasks (`link.rs`) that send gossip (`sender.rs`, `lazy_push.rs`), receive
+//! gossip, handle probes, serve streams and watch for its end. A member that cannot be dialled is reached
+//! through a relay (`routes.rs`, `relays.rs`).
 
 mod budget;
 mod commons;

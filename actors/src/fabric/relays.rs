@@ -1,8 +1,8 @@
-//! Relays of this member, and what it relays.
+//! Selection of the relays that this member uses, and of the peers that it relays for.
 //!
-//! Hubs relay for whoever is connected to them, a lead for whoever is connected to it. A member asks the relays of its
-//! configuration first, then hubs, then its lead; it takes relayed packets from these and from members that say that
-//! they lead their cluster. What of all that is possible at the moment follows from the connections there are.
+//! Hubs and leads relay for every member that is connected to them. A member prefers its configured relays,
+//! then hubs, then its lead. It accepts relayed packets from these, and from members that claim to lead their
+//! cluster. The usable relays follow from the current connections.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,11 +16,11 @@ use codeco_transport::{ConnectError, PeerConnection, RelayError, is_relayed};
 use super::commons::Commons;
 use super::routes::Way;
 
-/// One try to reach a member.
+/// One attempt to reach a member.
 #[derive(Debug, Clone)]
 pub(super) struct Try {
     pub(super) way: Way,
-    /// Its own address; the virtual one if it has none.
+    /// The member's address, or its virtual address if it has none.
     pub(super) address: SocketAddr,
     /// The member and the relays to ask, for [`Way::Relayed`].
     pub(super) through: Option<(MemberId, Vec<MemberId>)>,
@@ -28,9 +28,9 @@ pub(super) struct Try {
 }
 
 impl Commons {
-    /// Whether the member at the other end of a connection may relay for us.
+    /// Returns `true` if `peer` may relay for this member.
     fn is_relay(&self, peer: &Identity, lead: Option<MemberId>, configured: &BTreeSet<MemberId>) -> bool {
-        // Of our own cluster the lead is known; of others only what it says.
+        // The lead of the own cluster is known; for other clusters, rely on the peer's own claim.
         let abroad = peer.cluster() != self.own.cluster();
         let leads = |view: &View| view.member().is_some_and(|fact| fact.lead == Some(peer.id));
         peer.is_hub()
@@ -39,7 +39,8 @@ impl Commons {
             || (abroad && self.with_views(|views| views.get(peer.id).is_some_and(leads)))
     }
 
-    /// Lets those who are connected relay for us and have packets relayed, as far as each may. To be repeated.
+    /// Updates which connected peers may relay for this member, and whether this member relays. Must be
+    /// called periodically.
     pub(super) fn tend_relays(&self, lead: Option<MemberId>, configured: &BTreeSet<MemberId>) {
         let relaying = self.transport.relaying();
         relaying.serve(self.own.is_hub() || lead == Some(self.own.id));
@@ -53,7 +54,8 @@ impl Commons {
                 (false, true) => 1,
                 (false, false) => 2,
             };
-            // Leads of other clusters are listened to; nothing is asked of them.
+            // Packets relayed by the leads of other clusters are accepted, but those leads are never asked to
+            // relay.
             if relay && (rank < 2 || lead == Some(peer.id)) {
                 relays.push((rank, peer.id));
             }
@@ -62,19 +64,20 @@ impl Commons {
         self.set_relays(relays.into_iter().map(|(_, id)| id).collect());
     }
 
-    /// Members that relay for us, the best first, but for `member` itself.
+    /// Returns the relays to use for reaching `member`, the best first, without `member` itself.
     pub(super) fn relays_to(&self, member: MemberId) -> Vec<MemberId> {
         self.relays().into_iter().filter(|relay| *relay != member).collect()
     }
 
-    /// Through whom a connection goes; `None`: directly.
+    /// Returns the relay that a connection goes through; `None` for a direct connection.
     #[must_use]
     pub fn via(&self, connection: &PeerConnection) -> Option<MemberId> {
         connection.is_relayed().then(|| self.transport.relaying().via(connection.remote_addr())).flatten()
     }
 
-    /// Where members of `of` can dial the member of a view: where it says, or, if it listens on all its addresses, where
-    /// we see it. [`NOWHERE`] if nobody has seen it, or if it says that only its own cluster can dial it.
+    /// Returns the address at which members of cluster `of` can dial the owner of `view`: the address it
+    /// publishes, or the observed one if it listens on all addresses. [`NOWHERE`] if no address was observed,
+    /// or if only its own cluster can dial it.
     pub(super) fn dialable(&self, view: &View, of: Option<&ClusterName>) -> Option<SocketAddr> {
         let told = view.member()?.address;
         if view.dials_out_only() && view.identity.cluster() != of {
@@ -87,9 +90,10 @@ impl Commons {
         Some(seen.filter(|seen| !is_relayed(*seen)).unwrap_or(NOWHERE))
     }
 
-    /// What others say, in our own terms: whom nobody can dial is at its virtual address.
+    /// Translates received hints to local addresses: a member that cannot be dialled gets its virtual
+    /// address.
     pub(super) fn read_hints(&self, hints: Vec<Hint>) -> Vec<Hint> {
-        // An address that is virtual elsewhere means nothing here.
+        // Another member's virtual address means nothing here.
         let meant = hints.into_iter().filter(|hint| !is_relayed(hint.address));
         meant
             .map(|hint| {
@@ -103,7 +107,7 @@ impl Commons {
             .collect()
     }
 
-    /// Carries out a try.
+    /// Carries out a dial attempt.
     pub(super) async fn reach(&self, attempt: Try) -> Result<PeerConnection, ConnectError> {
         let Try { address, through, expected, .. } = attempt;
         let Some((member, relays)) = through else {

@@ -1,11 +1,13 @@
-//! When a member is dialled directly, and when through a relay.
+//! Chooses between dialling a member directly and through a relay.
 //!
-//! Directly first. After two failures in a row both ways are tried by turns, whichever has failed less often first; what
-//! has worked goes on being used. While a member is connected through a relay, the direct way is tried again, rarely:
-//! after a minute, then after twice as long each time, up to an hour. A member that can only be reached from inside its
-//! site may well reach us: so the first such try follows at once where there was none yet.
+//! The direct route is tried first. After two failures in a row the routes alternate, the one with fewer
+//! failures first, and a route that works stays in use. While a member is connected through a relay, the
+//! direct route is retried after a minute, then at doubling intervals of up to an hour. If the direct route
+//! has never been tried, the first attempt follows at once: a member that cannot be dialled from outside its
+//! site may still be able to dial out.
 //!
-//! One that lets us in and then refuses us is left alone, ever longer: it will hardly think otherwise at once.
+//! A member that accepts the connection and then refuses it is retried with a growing back-off, because it is
+//! unlikely to decide differently soon.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -15,27 +17,27 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::PeerConnection;
 
-/// Direct tries in a row that must fail before a relay is asked.
+/// Consecutive direct attempts that must fail before a relay is asked.
 const DIRECT_TRIES: u32 = 2;
-/// Relays asked one after the other in one try.
+/// Relays asked in sequence during one attempt.
 pub(super) const RELAYS_PER_TRY: usize = 2;
-/// Between a relayed connection and the first direct try, if there was none before.
+/// Delay from opening a relayed connection to the first direct attempt, if there was none before.
 const UPGRADE_SOON: Micros = Micros::from_millis(500);
-/// Between direct tries beside a relayed connection: the shortest, and the longest.
+/// Shortest interval between direct attempts while a relayed connection is up; `UPGRADE_LAST` is the longest.
 const UPGRADE_FIRST: Micros = Micros::from_secs(60);
 const UPGRADE_LAST: Micros = Micros::from_secs(3_600);
-/// How long a member that has refused us is left alone: at first, and at most.
+/// Initial back-off after a member has refused this one; `REFUSED_LAST` is the maximum.
 const REFUSED_FIRST: Micros = Micros::from_millis(500);
 const REFUSED_LAST: Micros = Micros::from_secs(30);
-/// Members remembered at most; whoever is forgotten is tried directly first.
+/// Maximum number of members tracked. An evicted member is tried directly first.
 const MEMBERS_MAX: usize = codeco_membership::MEMBERS_MAX;
 
-/// A way to a member.
+/// The kind of route to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// Its own address.
+    /// To the member's own address.
     Direct,
-    /// A relay.
+    /// Through a relay.
     Relayed,
 }
 
@@ -49,21 +51,21 @@ impl Way {
 struct Route {
     direct_failures: u32,
     relay_failures: u32,
-    /// When to try the direct way beside a relayed connection, and how long after that again.
+    /// The time of the next direct attempt while relayed, and the interval to the one after it.
     upgrade: Option<(BootTime, Micros)>,
 }
 
-/// See the module.
+/// The failure counts and back-offs that determine the route to each member.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     members: BTreeMap<MemberId, Route>,
-    /// Members that have refused us: until when they are left alone, and for how long that is.
+    /// Members that have refused this one: the end of the back-off, and its length.
     refused: BTreeMap<MemberId, (BootTime, Micros)>,
 }
 
 impl Routes {
-    /// The way to try next; `None` if there is none. `addressed`: it is known where the member can be dialled; `relays`:
-    /// how many relays there are.
+    /// Returns the route to try next; `None` if there is none. `addressed` is true if the member's address is
+    /// known, and `relays` is the number of available relays.
     pub(super) fn choose(&self, member: MemberId, addressed: bool, relays: usize) -> Option<Way> {
         let route = self.members.get(&member).copied().unwrap_or_default();
         match (addressed, relays > 0) {
@@ -78,7 +80,8 @@ impl Routes {
         }
     }
 
-    /// Of `relays`, the best first, those to ask now: each try that has failed begins further down the list.
+    /// Picks the relays to ask now from `relays`, which is sorted best first. Each failed attempt starts
+    /// further down the list.
     pub(super) fn pick(&self, member: MemberId, relays: &[MemberId]) -> Vec<MemberId> {
         let failed = self.members.get(&member).map_or(0, |route| route.relay_failures) as usize;
         let first = failed.saturating_mul(RELAYS_PER_TRY).checked_rem(relays.len()).unwrap_or(0);
@@ -92,7 +95,7 @@ impl Routes {
         self.members.entry(member).or_default()
     }
 
-    /// Nobody was reached that way.
+    /// Records a failed attempt to reach `member` by this route.
     pub(super) fn failed(&mut self, member: MemberId, way: Way) {
         let route = self.route(member);
         let failures = match way {
@@ -102,7 +105,8 @@ impl Routes {
         *failures = failures.saturating_add(1);
     }
 
-    /// The member has let us in, and has closed the connection because of what we are or say.
+    /// Records that `member` accepted the connection and then closed it because of this member's identity or
+    /// messages.
     pub(super) fn refused(&mut self, now: BootTime, member: MemberId) {
         let lately = self.refused.get(&member).filter(|(until, _)| now.since(*until) < REFUSED_LAST);
         let wait = lately.map_or(REFUSED_FIRST, |(_, wait)| Micros((wait.0 * 2).min(REFUSED_LAST.0)));
@@ -112,12 +116,12 @@ impl Routes {
         self.refused.insert(member, (now + wait, wait));
     }
 
-    /// Whether a member has refused us lately.
+    /// Returns `true` during the back-off after a refusal by `member`.
     pub(super) fn refuses(&self, now: BootTime, member: MemberId) -> bool {
         self.refused.get(&member).is_some_and(|(until, _)| now < *until)
     }
 
-    /// The member is connected that way.
+    /// Records that `member` is connected by this route.
     pub(super) fn connected(&mut self, now: BootTime, member: MemberId, way: Way) {
         if way == Way::Direct {
             self.members.remove(&member);
@@ -131,7 +135,8 @@ impl Routes {
         }
     }
 
-    /// Whether the direct way is to be tried now beside a relayed connection. If so, it is not again for a while.
+    /// Returns `true` if a direct attempt is due for a relayed member, and schedules the next one in that
+    /// case.
     pub(super) fn upgrade_due(&mut self, now: BootTime, member: MemberId) -> bool {
         let Some(route) = self.members.get_mut(&member) else { return false };
         let Some((due, again)) = route.upgrade.filter(|(due, _)| *due <= now) else { return false };
@@ -140,7 +145,7 @@ impl Routes {
         true
     }
 
-    /// A member is removed for good.
+    /// Removes all state of a member that was removed permanently.
     pub(super) fn forget(&mut self, member: MemberId) {
         self.members.remove(&member);
         self.refused.remove(&member);

@@ -1,4 +1,4 @@
-//! How much a member has said to others, by what it was about.
+//! Counters of the gossip messages that a member has sent, by kind.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

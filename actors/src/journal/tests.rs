@@ -67,7 +67,8 @@ fn journal_grown_by_zeros_that_never_reached_the_disk_is_cut() {
     assert_eq!((opened.records.len(), opened.torn), (1, 300));
 }
 
-/// A file may have grown to its new length before all of the batch has reached the disk: what is missing reads as zeros.
+/// A file may grow to its new length before the whole batch reaches the disk; the missing bytes read as
+/// zeros.
 #[test]
 fn journal_whose_last_batch_ends_in_zeros_from_any_byte_on_is_cut_before_it() {
     let one = format::batch(&[line("one")]).unwrap();

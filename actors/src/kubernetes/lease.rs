@@ -1,12 +1,14 @@
-//! Which of several processes acts in a Kubernetes cluster: the one that holds a `Lease`, kept the way Kubernetes' own
-//! controllers keep theirs (client-go's `leaderelection`).
+//! Leader election among the processes that act in one Kubernetes cluster, by a `Lease`, as in client-go's
+//! `leaderelection`.
 //!
-//! Nobody's clock is compared with another's: a Lease is over when its record has not changed for as long as it lasts, as
-//! counted here. So a holder must have stopped earlier, counted from when it *asked* for its last renewal. A machine that is
-//! paused in between may still act once afterwards; whoever uses a Lease must be able to bear that.
+//! Clocks are never compared between machines: a Lease has expired when its record has not changed for its
+//! whole duration, by the local clock. A holder must therefore stop earlier, counting from when it
+//! *requested* its last renewal. A machine that is paused in between may still act once afterwards, and users
+//! of the Lease must tolerate that.
 //!
-//! Who was elected elsewhere has a term. A higher one takes the Lease at once, and a lower one never takes it from a holder that
-//! renews it: so also the cluster knows who leads, and somebody who has not heard of his successor yet hears of him here.
+//! A candidate that won an election elsewhere has a term. A higher term takes the Lease at once, and a lower
+//! term never takes it from a holder that keeps renewing. So the Kubernetes cluster also records the current
+//! lead, and a deposed lead learns of its successor here.
 
 use std::time::Duration;
 
@@ -23,28 +25,28 @@ use crate::clock::boot_now;
 
 /// Annotation: the term of the holder, `NUMBER/MEMBER`.
 const TERM: &str = "codeco.he-codeco.eu/term";
-/// An answer of the API server may take so long.
+/// Timeout of a request to the API server.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// Until when this process holds it; `None` if it does not.
+/// The time until which this process holds the Lease; `None` if it does not hold it.
 pub type Held = watch::Receiver<Option<BootTime>>;
 
-/// Who would hold which Lease.
+/// A process's application for a Lease.
 #[derive(Debug, Clone)]
 pub struct Candidacy {
-    /// The Lease, in the namespace of this process's pod, or in that of the kubeconfig's context.
+    /// Name of the Lease, in the namespace of this process's pod or of the kubeconfig's context.
     pub name: String,
-    /// Name of the one who would hold it.
+    /// The candidate's holder identity.
     pub own: String,
-    /// The term to which it was elected, if it was.
+    /// The term in which the candidate was elected, if any.
     pub term: Option<Term>,
-    /// How long the Lease lasts without being renewed, in seconds. It is renewed five times as often.
+    /// Duration of the Lease in seconds. It is renewed five times within that duration.
     pub lasts: i32,
-    /// What does not happen without it, for the log.
+    /// The consequence of not holding the Lease, for the log.
     pub without: &'static str,
 }
 
-/// What counts of a Lease.
+/// The relevant parts of a Lease.
 #[derive(Debug, Clone, PartialEq, Default)]
 struct Record {
     spec: LeaseSpec,
@@ -54,7 +56,7 @@ struct Record {
 #[derive(Debug)]
 struct Candidate {
     wants: Candidacy,
-    /// The record when it last changed, and when that was seen.
+    /// The current record, and the time when it was first observed.
     seen: Option<(Record, BootTime)>,
 }
 
@@ -63,14 +65,14 @@ impl Candidacy {
         Duration::from_secs(u64::try_from(self.lasts).unwrap_or(0)) / 5
     }
 
-    /// A holder that could not renew it for so long has lost it.
+    /// A holder that could not renew the Lease for this long has lost it.
     fn renew_within(&self) -> Micros {
         Micros::from_secs(u64::try_from(self.lasts).unwrap_or(0) * 2 / 3)
     }
 }
 
 impl Candidate {
-    /// What to write, if anything: a renewal, or a takeover.
+    /// Returns the spec to write, if any: a renewal or a takeover.
     fn wish(&mut self, found: Option<&Record>, now: BootTime, wall: Timestamp) -> Option<LeaseSpec> {
         let time = Some(MicroTime(wall));
         let taken = |transitions| LeaseSpec {
@@ -118,7 +120,7 @@ async fn answer<T>(asked: impl Future<Output = kube::Result<T>>) -> Result<T, St
     }
 }
 
-/// Writes what was decided on `found`. Refused if somebody else was faster.
+/// Writes `spec` over `found`. Fails if another process has changed the Lease since it was read.
 async fn write(
     api: &Api<Lease>,
     wants: &Candidacy,
@@ -142,7 +144,7 @@ async fn write(
     }
 }
 
-/// Holds the Lease whenever nobody else does, and gives it back once `stopped` says so.
+/// Acquires and renews the Lease whenever it is available, and releases it once `stopped` becomes true.
 pub async fn keep(
     client: Client,
     wants: Candidacy,
@@ -163,7 +165,7 @@ pub async fn keep(
         is_told = result.is_err();
         tokio::select! {
             () = tokio::time::sleep(wants.renew_every()) => {}
-            // A dropped sender means the same.
+            // A dropped sender also stops the loop.
             _ = stopped.wait_for(|stop| *stop) => break,
         }
     }
@@ -174,7 +176,8 @@ pub async fn keep(
     }
 }
 
-/// `own` is the Lease as it was written last: while nobody else changes it, there is no need to read it.
+/// Runs one round of the election. `own` is the Lease as last written, which saves a read while no other
+/// process changes it.
 async fn step(
     api: &Api<Lease>,
     candidate: &mut Candidate,
@@ -198,7 +201,7 @@ async fn step(
     Ok(())
 }
 
-/// Lets the next one take it at once.
+/// Releases the Lease, so that the next candidate can take it at once.
 async fn give_back(api: &Api<Lease>, wants: &Candidacy) -> Result<(), String> {
     let Some(found) = answer(api.get_opt(&wants.name)).await? else { return Ok(()) };
     let spec = found.spec.clone().unwrap_or_default();
@@ -260,7 +263,7 @@ mod tests {
         let first = record(&old.wish(None, at(0), wall).unwrap(), term(4));
         let taken = record(&new.wish(Some(&first), at(1), wall).unwrap(), term(5));
         assert_eq!(old.wish(Some(&taken), at(2), wall), None, "it hears of its successor");
-        // Terms begin anew where agents were installed anew.
+        // Terms start over when the agents are reinstalled.
         assert!(old.wish(Some(&taken), at(17), wall).is_some());
         let mut again = candidate("old", term(6));
         let wish = again.wish(Some(&first), at(1), wall).unwrap();

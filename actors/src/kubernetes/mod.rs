@@ -1,4 +1,4 @@
-//! Which Kubernetes cluster a process talks to, and which process of several acts there.
+//! Kubernetes clients, and leader election among the processes that act in one cluster.
 
 pub mod lease;
 
@@ -18,27 +18,27 @@ use kube::{Client, Config};
 use tower::ServiceBuilder;
 use tower::retry::RetryLayer;
 
-/// Stands for the cluster of the process's own pod, in place of a file.
+/// Used instead of a kubeconfig path to select the cluster of this process's own pod.
 const IN_CLUSTER: &str = "in-cluster";
 
-/// What the API server's log calls this program.
+/// The name of this program in the API server's log.
 const USER_AGENT: &str = concat!("codeco/", env!("CARGO_PKG_VERSION"));
 
-/// How often a connection is asked whether its other end is still there, and the longest wait for the answer: as client-go has
-/// them. Without, a watch would not notice that its API server has gone without a word.
+/// Interval between HTTP/2 keep-alive pings; `PING_MAX` is their timeout. Both are as in client-go. Without
+/// pings, a watch would not notice that its API server has silently disappeared.
 const PING_EVERY: Duration = Duration::from_secs(30);
 const PING_MAX: Duration = Duration::from_secs(15);
 
-/// A client for the cluster that a kubeconfig file names, or for that of this process's own pod (`in-cluster`). Nobody is
-/// asked yet.
+/// Returns a client for the cluster in a kubeconfig file, or for that of this process's own pod
+/// (`in-cluster`). Sends no request yet.
 ///
 /// # Errors
-/// What is wrong with the file, or with the pod's service account.
+/// A description of the problem with the file or with the pod's service account.
 pub async fn client(from: &str) -> Result<Client, String> {
     client_as(USER_AGENT, from).await
 }
 
-/// The same for a program of another name.
+/// Like `client`, but with `program` as the user agent.
 ///
 /// # Errors
 /// As [`client`].
@@ -51,16 +51,16 @@ pub async fn client_as(program: &'static str, from: &str) -> Result<Client, Stri
         Config::from_custom_kubeconfig(file, &options).await.map_err(|error| error.to_string())?
     };
     config.headers.push((header::USER_AGENT, HeaderValue::from_static(program)));
-    // Kube knows how to pass proxies.
+    // Kube's default client supports proxies.
     if config.proxy_url.is_some() {
         return Client::try_from(config).map_err(|error| error.to_string());
     }
     connect(config)
 }
 
-/// A client whose requests and watches share one connection (HTTP/2), as those of Kubernetes' own programs do. With one
-/// connection for each request under way, an API server would keep five and more for every node, and a burst of requests would
-/// begin with as many handshakes.
+/// Returns a client whose requests and watches share one HTTP/2 connection, as in Kubernetes' own programs.
+/// With one connection per request in flight, the API server would hold five or more for every node, and a
+/// burst of requests would start with as many handshakes.
 fn connect(config: Config) -> Result<Client, String> {
     let tls = config.rustls_client_config().map_err(|error| error.to_string())?;
     let mut connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
@@ -91,8 +91,8 @@ fn connect(config: Config) -> Result<Client, String> {
     Ok(Client::new(service, config.default_namespace))
 }
 
-/// Pauses before each further try to watch something of an API server that does not answer. Those of kube itself grow up to a
-/// minute, in which a cluster that is back would still be thought away.
+/// Back-off for restarting a watch on an unreachable API server. Kube's default grows to a minute, during
+/// which a recovered cluster would still be considered unreachable.
 #[derive(Debug)]
 pub struct WatchAgain {
     next: Duration,
@@ -102,7 +102,7 @@ pub struct WatchAgain {
 impl WatchAgain {
     const FIRST: Duration = Duration::from_millis(500);
 
-    /// With pauses that double up to `longest`: the more processes watch, the longer.
+    /// Creates a back-off that doubles up to `longest`. Choose a longer limit if many processes watch.
     #[must_use]
     pub const fn within(longest: Duration) -> Self {
         Self { next: Self::FIRST, longest }
@@ -115,7 +115,7 @@ impl Iterator for WatchAgain {
     fn next(&mut self) -> Option<Duration> {
         let pause = self.next.min(self.longest);
         self.next = pause * 2;
-        // Not all at once.
+        // Jitter, so that processes do not all retry at once.
         Some(pause.mul_f64(0.5 + fastrand::f64() / 2.0))
     }
 }

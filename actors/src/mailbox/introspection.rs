@@ -1,4 +1,4 @@
-//! The list of all actors of a process: who runs, under whom, how busy, and what went wrong last.
+//! The list of all actors of a process, with their state, supervisor, load and last error.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -9,14 +9,14 @@ use serde::Serialize;
 
 use super::histogram::WaitHistogram;
 
-/// Rates are taken over spans of at least this.
+/// Minimum span over which a rate is computed.
 const RATE_SPAN_MIN: Duration = Duration::from_millis(500);
-/// And at most this.
+/// Maximum span over which a rate is computed.
 const RATE_SPAN_MAX: Duration = Duration::from_secs(60);
 /// Longest error text kept, in characters.
 const ERROR_LEN_MAX: usize = 500;
 
-/// What an actor is doing.
+/// The lifecycle state of an actor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ActorState {
@@ -28,11 +28,12 @@ pub enum ActorState {
     Restarting,
     /// Failed too often, or cannot run without one that did.
     GivenUp,
-    /// Ended in order.
+    /// Stopped cleanly.
     Stopped,
 }
 
-/// Counters around one actor, shared by all its incarnations. All relaxed: they are for people, not for decisions.
+/// Counters of one actor, kept across restarts. All use relaxed ordering: they are for monitoring, not for
+/// decisions.
 #[derive(Debug, Default)]
 pub struct Counters {
     depth: AtomicU64,
@@ -45,9 +46,10 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Counts a message in, unless more than `limit` would wait then.
+    /// Counts a message as queued. Returns `false`, and counts it as shed, if more than `limit` would be
+    /// queued.
     pub(super) fn admit(&self, limit: u64) -> bool {
-        // Counted before it is checked, so that many senders at once cannot pass the limit together.
+        // Increment before checking, so that concurrent senders cannot exceed the limit together.
         let depth = self.depth.fetch_add(1, Relaxed) + 1;
         if depth > limit {
             self.depth.fetch_sub(1, Relaxed);
@@ -80,7 +82,7 @@ impl Counters {
         self.restarts.fetch_add(1, Relaxed);
     }
 
-    /// Messages that wait now.
+    /// Returns the number of queued messages.
     #[must_use]
     pub fn depth(&self) -> u64 {
         self.depth.load(Relaxed)
@@ -107,7 +109,7 @@ impl Counters {
 pub struct CountersSnapshot {
     /// Messages waiting.
     pub depth: u64,
-    /// Most messages that ever waited.
+    /// Highest number of messages that were ever queued.
     pub depth_max: u64,
     /// Messages taken out of the mailbox.
     pub handled: u64,
@@ -123,19 +125,19 @@ pub struct CountersSnapshot {
     pub wait_p99_us: Option<u64>,
 }
 
-/// One line of the list.
+/// The status of one actor, as shown in the list of actors.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ActorReport {
     /// Path from the root, such as `agent/swm/ledger`.
     pub name: String,
     /// Path of the supervisor; absent for a root.
     pub parent: Option<String>,
-    /// What it is doing.
+    /// The actor's lifecycle state.
     pub state: ActorState,
-    /// Why it last failed.
+    /// The cause of its last failure.
     pub last_error: Option<String>,
-    /// Messages handled a second since the last look of anybody, if that was at least half a second and at most a minute
-    /// ago; else since the actor first started.
+    /// Messages handled per second since the previous report, if that was between half a second and a minute
+    /// ago; otherwise since the actor first started.
     pub handled_per_second: f64,
     /// Its counters.
     #[serde(flatten)]
@@ -149,11 +151,11 @@ struct Status {
     rate: Rate,
 }
 
-/// Who looks leaves a mark, from which the next look counts: nobody pays for rates that nobody reads.
+/// A message rate that is computed on demand from the previous sample, so it costs nothing unless it is read.
 #[derive(Debug)]
 struct Rate {
     born: Instant,
-    /// The last look, and what was handled until then.
+    /// Time of the previous sample, and the number of messages handled until then.
     mark: Option<(Instant, u64)>,
     last: f64,
 }
@@ -195,23 +197,23 @@ impl ActorEntry {
         &self.counters
     }
 
-    /// What it is doing.
+    /// Returns the actor's lifecycle state.
     #[must_use]
     pub fn state(&self) -> ActorState {
         lock(&self.status).state
     }
 
-    /// Notes what it is doing now.
+    /// Sets the actor's lifecycle state.
     pub fn set_state(&self, state: ActorState) {
         lock(&self.status).state = state;
     }
 
-    /// Keeps why it failed, cut to 500 characters.
+    /// Stores the cause of a failure, truncated to 500 characters.
     pub fn set_error(&self, error: &str) {
         lock(&self.status).last_error = Some(error.chars().take(ERROR_LEN_MAX).collect());
     }
 
-    /// The line about it.
+    /// Returns the actor's current status.
     #[must_use]
     pub fn report(&self) -> ActorReport {
         let counters = self.counters.snapshot();
@@ -230,14 +232,14 @@ impl ActorEntry {
 
 /// Handle on the list of actors of this process. Clones share the list; it is passed in, never global.
 ///
-/// Nobody pays for it but who reads it: registering locks the list, messages do not.
+/// Only registering and reading lock the list; sending messages does not.
 #[derive(Debug, Clone, Default)]
 pub struct Introspection {
     actors: Arc<Mutex<BTreeMap<String, Arc<ActorEntry>>>>,
 }
 
 impl Introspection {
-    /// The entry of this actor, made if there is none: a restarted actor goes on counting.
+    /// Returns the entry of this actor, creating it if needed. A restarted actor keeps its counters.
     #[must_use]
     pub fn register(&self, name: &str, parent: Option<&str>) -> Arc<ActorEntry> {
         let path = parent.map_or_else(|| name.to_owned(), |parent| format!("{parent}/{name}"));
@@ -273,7 +275,7 @@ impl Introspection {
         lock(&self.actors).get(path).cloned()
     }
 
-    /// Paths of the actors given up: while there are any, the process is not ready.
+    /// Returns the paths of the actors that were given up on. While there are any, the process is not ready.
     #[must_use]
     pub fn given_up(&self) -> Vec<String> {
         let actors = lock(&self.actors);
@@ -282,7 +284,7 @@ impl Introspection {
     }
 }
 
-/// Nothing panics while it holds these locks, and what they guard is valid at every moment.
+/// Ignores poisoning: no code panics while holding these locks, and the guarded data is always valid.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

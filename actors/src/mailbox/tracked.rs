@@ -1,4 +1,4 @@
-//! Messages that know when they were sent, and references that count them and refuse beyond a limit.
+//! Timestamped messages, and actor references that count them and enforce a mailbox limit.
 
 use std::fmt;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl<M> Drop for Tracked<M> {
     }
 }
 
-/// Why a message was not sent. The message comes back.
+/// Failure to send a message. The error returns the message.
 #[derive(thiserror::Error)]
 pub enum SendError<M> {
     /// The mailbox is at its limit: the message was shed and counted. Try later, or send less.
@@ -50,7 +50,7 @@ pub enum SendError<M> {
         actor: String,
         /// Its limit.
         limit: u64,
-        /// What was not sent.
+        /// The unsent message.
         message: M,
     },
     /// The actor is not running: not started yet, between restarts, stopped or given up.
@@ -58,19 +58,19 @@ pub enum SendError<M> {
     NotRunning {
         /// Path of the actor.
         actor: String,
-        /// What was not sent.
+        /// The unsent message.
         message: M,
     },
 }
 
 impl<M> fmt::Debug for SendError<M> {
-    /// As for people: messages need not be printable.
+    /// Same as `Display`, because messages need not implement `Debug`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self}")
     }
 }
 
-/// Why a call has no answer.
+/// Failure of a call to an actor.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum CallError {
     /// The mailbox is at its limit; the request was not sent.
@@ -96,7 +96,7 @@ pub enum CallError {
     Timeout {
         /// Path of the actor.
         actor: String,
-        /// How long was waited.
+        /// The timeout that expired.
         timeout: Duration,
     },
 }
@@ -134,8 +134,9 @@ impl<M: Send + 'static> TrackedRef<M> {
         &self.entry
     }
 
-    /// Sends, whatever waits already. For messages that must not be lost and come at a bounded rate, such as
-    /// answers and timers; for anything that others can cause, use [`TrackedRef::try_send`].
+    /// Sends regardless of the mailbox limit. Meant for messages that must not be lost and arrive at a
+    /// bounded rate, such as replies and timers. For messages that peers can cause, use
+    /// [`TrackedRef::try_send`].
     ///
     /// # Errors
     /// [`SendError::NotRunning`] with the message.
@@ -158,7 +159,7 @@ impl<M: Send + 'static> TrackedRef<M> {
     /// Sends a request, unless the mailbox is at its limit, and waits for the answer.
     ///
     /// # Errors
-    /// [`CallError`]: whether the request may have taken effect is said by each variant.
+    /// [`CallError`]; each variant states whether the request may have taken effect.
     pub async fn call<R: Send + 'static>(
         &self,
         request: impl FnOnce(RpcReplyPort<R>) -> M,

@@ -1,11 +1,11 @@
-//! What a host is, from what its kernel says: texts in, facts out.
+//! Derives host facts from the text that the kernel provides.
 
 use codeco_protocol::units::Bytes;
 
-/// Longest value told.
+/// Maximum length of a fact's value, in characters.
 const VALUE_MAX: usize = 200;
 
-/// What was read. A text that could not be read is absent, and so is what would follow from it.
+/// Raw data read from the host. A file that could not be read is `None`, and yields no facts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Readings {
     /// `/etc/os-release` (os-release(5)).
@@ -18,19 +18,19 @@ pub struct Readings {
     pub machine: Option<String>,
     /// Name of the container engine this process runs in, if it does.
     pub container: Option<&'static str>,
-    /// Release of the kernel, and the machine it is for (uname(2)).
+    /// Kernel release and machine architecture (uname(2)).
     pub kernel: (String, String),
-    /// Processors.
+    /// Number of CPUs.
     pub cores: usize,
-    /// All memory.
+    /// Total memory.
     pub memory: Bytes,
-    /// Size of the file system with the state folder, and what is free of it.
+    /// Total and free size of the file system that holds the state directory.
     pub disk: Option<(Bytes, Bytes)>,
-    /// Share of it that is free, as it is to be told, in hundredths.
+    /// Free share of that file system as it is to be published, in percent.
     pub disk_free_percent: Option<u64>,
 }
 
-/// Facts by name, in a stable order. What is not known is not there: unknown is not empty.
+/// Returns facts by name, in a stable order. Unknown facts are omitted rather than empty.
 #[must_use]
 pub fn facts(readings: &Readings) -> Vec<(String, String)> {
     let mut facts = Vec::new();
@@ -52,7 +52,7 @@ pub fn facts(readings: &Readings) -> Vec<(String, String)> {
     facts
 }
 
-/// One line of printable text of bounded length.
+/// Reduces a value to one line of printable text of bounded length.
 fn tidy(value: &str) -> String {
     let one_line = value.split_whitespace().collect::<Vec<_>>().join(" ");
     one_line.chars().filter(|c| !c.is_control()).take(VALUE_MAX).collect()
@@ -73,12 +73,12 @@ fn cpu_field<'a>(cpuinfo: &'a str, name: &str) -> Option<&'a str> {
     })
 }
 
-/// x86 says `model name`, many ARM boards `Model`.
+/// The field is `model name` on x86 and `Model` on many ARM boards.
 fn cpu_model(cpuinfo: &str) -> Option<String> {
     cpu_field(cpuinfo, "model name").or_else(|| cpu_field(cpuinfo, "Model")).map(ToOwned::to_owned)
 }
 
-/// A hypervisor shows itself to x86 guests by a processor flag.
+/// Describes the virtualisation. x86 guests detect a hypervisor by a CPU flag.
 fn virtualisation(cpuinfo: &str, readings: &Readings) -> String {
     let guest = cpu_field(cpuinfo, "flags").is_some_and(|f| f.split(' ').any(|flag| flag == "hypervisor"));
     let machine = if guest { "vm" } else { "none seen" };
@@ -89,8 +89,8 @@ fn virtualisation(cpuinfo: &str, readings: &Readings) -> String {
     }
 }
 
-/// The share of a disk that is free, in hundredths: what was told last, unless that is off by five or more. So it is news
-/// only now and then, also at the border between two steps.
+/// Returns the disk's free share in percent. Keeps the last published value until it is off by five or more,
+/// so that the fact rarely changes and does not flap at a boundary.
 #[must_use]
 pub(crate) fn free_percent(disk: Option<(Bytes, Bytes)>, told: Option<u64>) -> Option<u64> {
     let (all, free) = disk?;

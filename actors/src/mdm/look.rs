@@ -1,4 +1,4 @@
-//! Reading what the kernel says.
+//! Reads host information from the kernel.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -8,28 +8,28 @@ use codeco_protocol::units::Bytes;
 
 use super::host::{Readings, facts, free_percent};
 
-/// Between two looks.
+/// Interval between two scans, in seconds.
 pub const LOOK_SECONDS: u32 = 30;
-/// Most bytes read of one file.
+/// Maximum number of bytes read from one file.
 const FILE_MAX: usize = 64 << 10;
 
-/// Looks at the host.
+/// Collects the host's facts.
 #[derive(Debug, Default)]
 pub struct Looker {
-    /// Whose file system is measured.
+    /// The state directory, whose file system is measured.
     pub state: PathBuf,
     /// Name of the runtime.
     pub runtime: String,
-    /// The runtime `process` can set limits of processor and memory here.
+    /// True if the `process` runtime can set CPU and memory limits on this host.
     pub limits: bool,
-    /// Data sources that people have declared.
+    /// Data sources declared by the operator.
     pub data_sources: Vec<(String, String)>,
-    /// Share of the disk that was last told to be free, in hundredths.
+    /// Last published free share of the disk, in percent.
     pub told_free: Mutex<Option<u64>>,
 }
 
 impl Looker {
-    /// Looks once. Blocks for a moment.
+    /// Scans the host once. Blocks briefly.
     #[must_use]
     pub fn look(&self) -> HostFact {
         let mut readings = read(&self.state);
@@ -42,7 +42,7 @@ impl Looker {
         found.extend(self.limits.then(|| ("limits".to_owned(), "cgroup".to_owned())));
         found.truncate(HOST_ITEMS_MAX);
         let data_sources = self.data_sources.iter().take(HOST_ITEMS_MAX).cloned().collect();
-        // The runtimes there are start programs of the host: they keep no images.
+        // The existing runtimes start host programs and store no images.
         HostFact { found, data_sources, images: None, every_seconds: LOOK_SECONDS }
     }
 }
@@ -79,7 +79,7 @@ fn read(state: &Path) -> Readings {
     }
 }
 
-/// The beginning of a file.
+/// Reads the first `FILE_MAX` bytes of a file.
 fn file(path: &str) -> Option<String> {
     use std::io::Read as _;
     let mut bytes = Vec::new();

@@ -1,14 +1,14 @@
-//! Meta Data Manager: what this node is and has, found and declared, with the age of each fact.
+//! Meta Data Manager: discovered and declared facts about this node, each with its age.
 //!
-//! Facts spread as one entry of the node's map ([`HostFact`]), anew only when one has changed. What a fact says held at
-//! the last look of its owner; the owner looks every [`LOOK_SECONDS`], and is known to live by its heartbeat: so the age
-//! of a fact is at most the age of that heartbeat and one look more.
+//! The facts are gossiped as one entry of the node's map ([`HostFact`]), and republished only on a change.
+//! The node scans its host every [`LOOK_SECONDS`], and its heartbeat shows that it is alive. So a fact is at
+//! most as old as that heartbeat plus one scan interval.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `host` | facts from what the kernel says |
-//! | `look` | reading that |
-//! | `views` | facts as people read and select them |
+//! | `host` | derives facts from the kernel's data |
+//! | `scanner` | reads the kernel's data |
+//! | `views` | API views of facts, and node selection |
 
 mod host;
 mod look;

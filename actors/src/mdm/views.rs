@@ -1,4 +1,4 @@
-//! Facts as people read and select them.
+//! API views of a node's facts, and selection of nodes by fact.
 
 use codeco_membership::View;
 use codeco_protocol::api::{FactSource, FactView, NodeView, Selector};
@@ -7,10 +7,10 @@ use codeco_protocol::gossip::{EnergyFact, HOST_ITEMS_MAX};
 use codeco_protocol::messages::{NodeFacts, watts};
 use codeco_protocol::units::{BootTime, MilliWatts};
 
-/// Longest text of a node's trouble shown.
+/// Maximum length of a displayed error text, in characters.
 const VALUE_MAX: usize = 300;
 
-/// All facts of a node, with where each comes from and how old it may be.
+/// Returns all facts of a node, each with its source and maximum age.
 #[must_use]
 pub fn fact_views(view: &View, now: BootTime) -> Vec<FactView> {
     let heartbeat = view.age(now).0 / 1_000;
@@ -49,7 +49,7 @@ pub fn fact_views(view: &View, now: BootTime) -> Vec<FactView> {
     facts
 }
 
-/// What a node has used. Where nothing is known it says so, and why.
+/// Returns a node's energy facts. If its energy is unknown, the fact gives the reason.
 fn energy(fact: &EnergyFact) -> Vec<(&'static str, String)> {
     let trouble = fact.trouble.chars().take(VALUE_MAX).collect::<String>();
     let Some(source) = fact.source else { return vec![("energy", format!("unknown: {trouble}"))] };
@@ -59,7 +59,7 @@ fn energy(fact: &EnergyFact) -> Vec<(&'static str, String)> {
     facts
 }
 
-/// What people have declared of a node. What nobody has declared is not there: unknown is not none.
+/// Returns the facts that an operator declared for a node. Undeclared facts are omitted, not shown as none.
 fn declared(node: &NodeFacts) -> Vec<(&'static str, String)> {
     let watts = |power: MilliWatts| format!("{} W", power.as_f64() / 1_000.0);
     let level = |level: Option<Level>| level.map(|level| level.word().to_owned());
@@ -85,12 +85,12 @@ impl std::fmt::Display for Thousandths {
     }
 }
 
-/// Whether a node is selected: by a label, or by a fact as `fact/NAME`; data sources by their own name,
-/// `data-source/NAME`.
+/// Returns `true` if the node matches the selector. A key is a label, a fact as `fact/NAME`, or a data source
+/// as `data-source/NAME`.
 #[must_use]
 pub fn selected(node: &NodeView, selector: &Selector) -> bool {
     let text = selector.to_string();
-    // An architecture has two names, and the node's is compared under the one that is asked for.
+    // An architecture has two names; compare the node's under the name that the selector uses.
     let as_asked = |has: &str| {
         text.split([',', '=', '(', ')', ' ']).find(|word| architecture(word) == architecture(has))
     };

@@ -1,4 +1,4 @@
-//! The shell of [`Netma`]: shows it the connections and the views of this process, and spreads what it says.
+//! The shell of [`Netma`]: feeds it the connections and views of this process, and publishes its outputs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,19 +16,19 @@ use crate::fabric::Commons;
 use crate::process::{Pace, PeriodicMessage, following_child};
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 
-/// Between two looks; sooner when a connection has come or gone.
+/// Interval between samples; shorter when a connection has opened or closed.
 const LOOK: Pace = Pace { least: Duration::from_millis(250), most: Duration::from_secs(1) };
 
-/// What the rest of this process should hear; gossip is seen to here.
+/// An update for the rest of this process. Gossip to other members is handled in this module.
 #[derive(Debug, Clone, PartialEq)]
 pub enum NetworkWord {
-    /// All round trips, since some have changed.
+    /// All round-trip times, sent when some have changed.
     RoundTrips(Vec<(MemberId, Micros)>),
-    /// The own point, since it has moved.
+    /// The own network coordinate, sent when it has moved.
     Coordinate(Coordinate),
 }
 
-/// What this process sees of the network. Outlives restarts of its actor.
+/// This process's measurements of the network. Outlives restarts of its actor.
 pub struct NetworkEye {
     commons: Arc<Commons>,
     core: Mutex<Netma>,
@@ -41,7 +41,7 @@ impl std::fmt::Debug for NetworkEye {
 }
 
 impl NetworkEye {
-    /// Nothing seen yet.
+    /// Creates a monitor without measurements.
     #[must_use]
     pub fn new(commons: Arc<Commons>) -> Arc<Self> {
         let seed = u64::try_from(commons.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
@@ -52,7 +52,7 @@ impl NetworkEye {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks once, and spreads what is news. Returns what this process itself should hear.
+    /// Samples all links once and gossips any significant changes. Returns the updates for this process.
     pub fn look(&self) -> Vec<NetworkWord> {
         let mut seen: BTreeMap<MemberId, Seen> = BTreeMap::new();
         let nothing = Seen { path: None, believed: None, point: None, echo: None };
@@ -80,29 +80,31 @@ impl NetworkEye {
         words
     }
 
-    /// Where this member is.
+    /// Returns this member's network coordinate.
     #[must_use]
     pub fn coordinate(&self) -> Coordinate {
         self.core().coordinate()
     }
 
-    /// Whether an answer of this member is missing, or it is believed dead.
+    /// Returns `true` if `member` is suspected or assumed dead.
     #[must_use]
     pub fn is_silent(&self, member: MemberId) -> bool {
         let core = self.core();
         core.link(member).is_some_and(|link| matches!(link.state(), LinkState::Silent | LinkState::Down))
     }
 
-    /// The links of this member, called `from`, for people.
+    /// Returns the API views of this member's links; `from` is its display name.
     #[must_use]
     pub fn links(&self, from: &str) -> Vec<LinkView> {
         super::views::link_views(&self.commons, &self.core(), from, boot_now())
     }
 }
 
-/// The actor as a supervised child. Others hear of the own point at intervals of so many times `pace` as there are links
-/// to tell it over, or more: the period of a probe is a good one. `hear` is given what this process itself should hear; what it cannot take is told
-/// again with the next change.
+/// Returns the actor as a supervised child.
+///
+/// The own coordinate is gossiped at most once per `pace` times the number of links; the probe period is a
+/// good value for `pace`. `on_update` receives the updates for this process. An update that it drops is made
+/// up for at the next change.
 pub fn netma_child(
     eye: &Arc<NetworkEye>,
     policy: Policy,

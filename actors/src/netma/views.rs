@@ -1,4 +1,4 @@
-//! What people read: links as measured, and estimates between members that never were connected.
+//! API views of links: measured ones, and estimates between members that were never connected.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use crate::fabric::Commons;
 
-/// Pairs estimated in one answer at most.
+/// Maximum number of estimated pairs in one response.
 pub const ESTIMATES_MAX: usize = 4_096;
 
-/// The links of one member, called `from`.
+/// Returns the links of one member, whose display name is `from`.
 pub(super) fn link_views(commons: &Commons, core: &Netma, from: &str, now: BootTime) -> Vec<LinkView> {
     let views = core.links().map(|(member, link)| {
         let connection = commons.link(member);
@@ -25,7 +25,8 @@ pub(super) fn link_views(commons: &Commons, core: &Netma, from: &str, now: BootT
     views.collect()
 }
 
-/// A member as people call it: `CLUSTER/NODE`, a hub by its name, and by its identity who has not said its name yet.
+/// Returns the display name of a member: `CLUSTER/NODE`, a hub's name, or the identity if it has not
+/// published a name yet.
 pub(crate) fn name_of(commons: &Commons, member: MemberId) -> String {
     let view = commons.view(member);
     let identity = view
@@ -43,7 +44,8 @@ pub(crate) fn name_of(commons: &Commons, member: MemberId) -> String {
     }
 }
 
-/// The state is that of the last look. A relayed connection that has ended since would read as a direct link that is up.
+/// Combines the last sampled state with the current connection. Otherwise a relayed connection that has since
+/// ended would show as a direct link that is up.
 fn status(state: LinkState, is_connected: bool) -> LinkStatus {
     match state {
         LinkState::Up if is_connected => LinkStatus::Up,
@@ -71,21 +73,21 @@ fn link_view(from: &str, to: String, status: LinkStatus, link: &Link, now: BootT
     }
 }
 
-/// A member that may have said where it is.
+/// A member and its network coordinate, as input for estimates.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Place {
-    /// As people call it.
+    /// The member's display name.
     pub name: String,
-    /// Where it is.
+    /// Its network coordinate, if it has published one.
     pub point: Option<Coordinate>,
-    /// Age of that.
+    /// Age of the coordinate.
     pub age_ms: u64,
-    /// Whether pairs with it are asked for.
+    /// True if the query asks for pairs that include this member.
     pub wanted: bool,
 }
 
-/// A row for each pair of `places`, one of them wanted, that nobody has measured. Returns how many were left out because
-/// they would be more than [`ESTIMATES_MAX`].
+/// Returns an estimated link for each unmeasured pair of `places` that includes a wanted member, and the
+/// number of pairs left out because of [`ESTIMATES_MAX`].
 #[must_use]
 pub fn estimates(places: &[Place], measured: &[LinkView]) -> (Vec<LinkView>, usize) {
     let known: BTreeSet<(&str, &str)> =

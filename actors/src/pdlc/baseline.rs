@@ -1,4 +1,4 @@
-//! What a model has to beat: forecasts that need no training.
+//! Baseline forecasts that need no training and that a model has to beat.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -10,9 +10,9 @@ use super::outlook::Outlook;
 /// Names, in the order of [`baselines`].
 pub const BASELINES: [&str; 4] = ["last", "mean", "ewma", "seasonal"];
 
-/// Forecasts of the baselines. `None` where what it needs is not known: that is no forecast of zero.
+/// Returns the baselines' forecasts. A baseline that lacks its input gives `None`, not a forecast of zero.
 ///
-/// Their P95 lies above their P50 by what the window itself shows: the 95 % quantile of its changes over as many steps.
+/// The P95 for step h is the P50 plus the 95 % quantile of the window's changes over h steps.
 #[must_use]
 pub fn baselines(outlook: &Outlook) -> [Option<Forecast>; 4] {
     let spread: [f32; HORIZON] = std::array::from_fn(|h| {

@@ -1,9 +1,10 @@
-//! A trained model, ready to forecast: a few lines of matrix arithmetic, no tensor library.
+//! Inference with a trained forecast model, in plain matrix arithmetic without a tensor library.
 //!
-//! A linear map and a hidden layer of rectified units beside it (a «wide and deep» net, Cheng et al. 2016), on inputs free
-//! of level and scale. All weights zero: the moving average. The P95 is the P50 plus a softplus, so the quantiles never
-//! cross; a last vector, set on windows the model was not trained on, moves the P95 to where 95 % of them were (conformalised
-//! quantile regression, Romano, Patterson and Candès 2019).
+//! The model is a linear map in parallel with a hidden ReLU layer (a «wide and deep» net, Cheng et al. 2016),
+//! on inputs normalised for level and scale. With all weights zero it is the moving average. The P95 is the
+//! P50 plus a softplus, so the quantiles never cross. A calibration vector, fitted on held-out windows,
+//! shifts the P95 to cover 95 % of them (conformalised quantile regression, Romano, Patterson and Candès
+//! 2019).
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -15,33 +16,33 @@ use super::outlook::{INPUTS, Outlook};
 
 /// Hidden units.
 pub const HIDDEN: usize = 16;
-/// Outputs: the P50 of each step, and what makes its P95.
+/// Number of outputs: for each step, the P50 and the raw offset of the P95.
 pub const OUTPUTS: usize = 2 * HORIZON;
 /// Lengths of the parts of [`Forecaster::values`], in order: linear weights (inputs × outputs), biases, hidden weights
 /// (inputs × hidden), hidden biases, output weights (hidden × outputs), calibration.
 pub const PARTS: [usize; 6] = [INPUTS * OUTPUTS, OUTPUTS, INPUTS * HIDDEN, HIDDEN, HIDDEN * OUTPUTS, HORIZON];
 /// Sum of [`PARTS`].
 pub const WEIGHTS: usize = PARTS[0] + PARTS[1] + PARTS[2] + PARTS[3] + PARTS[4] + PARTS[5];
-/// Largest weight: more is no result of training.
+/// Maximum magnitude of a weight; training does not produce larger ones.
 const WEIGHT_MAX: f32 = 1e3;
 
-/// See the module.
+/// A trained model with validated weights.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Forecaster {
     values: Vec<f32>,
 }
 
-// Numbers and literals, most of them.
+// Most arguments are numbers and literals.
 #[allow(clippy::needless_pass_by_value)]
 fn wrong(field: &'static str, found: impl ToString, expected: impl ToString) -> LearningError {
     LearningError { field, found: found.to_string(), expected: expected.to_string() }
 }
 
 impl Forecaster {
-    /// With these weights, in the order of [`PARTS`].
+    /// Creates a model from weights in the order of [`PARTS`].
     ///
     /// # Errors
-    /// [`LearningError`] if there are too few or too many, or one of them is no number of a sensible size.
+    /// [`LearningError`] if the number of weights is wrong, or a weight is not finite or too large.
     pub fn new(values: Vec<f32>) -> Result<Self, LearningError> {
         if values.len() != WEIGHTS {
             return Err(wrong("weights", values.len(), WEIGHTS));
@@ -55,10 +56,10 @@ impl Forecaster {
         }
     }
 
-    /// Of an artefact as it came over the wire or from disk: everything in it is checked.
+    /// Decodes and fully validates an artefact received over the network or read from disk.
     ///
     /// # Errors
-    /// [`LearningError`] names what is wrong.
+    /// [`LearningError`] names the invalid field.
     pub fn decode(fact: &ModelFact) -> Result<Self, LearningError> {
         fact.check()?;
         let found = crc32fast::hash(&fact.artefact);
@@ -74,7 +75,7 @@ impl Forecaster {
         Self::new(weights.values)
     }
 
-    /// The artefact of these weights, and its checksum.
+    /// Encodes the weights as an artefact, and returns it with its checksum.
     ///
     /// # Errors
     /// [`LearningError`] on a bug: the size is constant and within the limit.
@@ -92,7 +93,7 @@ impl Forecaster {
         &self.values
     }
 
-    /// Forecasts, in shares, never below zero. `None` if the past holds something that is no number.
+    /// Returns a non-negative forecast, in shares of capacity, or `None` if the input has a non-finite value.
     #[must_use]
     pub fn forecast(&self, outlook: &Outlook) -> Option<Forecast> {
         let inputs = outlook.inputs();
@@ -114,7 +115,7 @@ impl Forecaster {
         });
         let forecast = Forecast { p50: p50.map(|v| v.max(0.0)), p95: p95.map(|v: f32| v.max(0.0)) };
         let all = forecast.p50.iter().chain(&forecast.p95);
-        // `max` has turned what is no number into zero: what it came from decides.
+        // `max` turns NaN into zero, so check the unclamped values too.
         let finite = p50.iter().chain(&p95).chain(all).all(|value| value.is_finite());
         finite.then_some(forecast)
     }

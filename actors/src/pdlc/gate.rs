@@ -1,7 +1,8 @@
-//! The gate of a cluster: forecasts count only while the model beats the best baseline on forecasts that have come due.
+//! A cluster's model gate: forecasts are used only while the model beats the best baseline on forecasts whose
+//! outcome is known.
 //!
-//! The best baseline is picked with hindsight, over the very rounds the model is judged by: no model is compared with a
-//! baseline that happens to be weak here.
+//! The best baseline is picked in hindsight, over the same rounds as the model, so a model is never compared
+//! with a baseline that happens to be weak in this cluster.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -9,40 +10,40 @@ use std::collections::VecDeque;
 
 use super::baseline::BASELINES;
 
-/// Rounds remembered.
+/// Maximum number of rounds stored.
 pub const ROUNDS_MAX: usize = 48;
-/// Rounds before anything is judged.
+/// Number of rounds needed before a model is evaluated.
 pub const ROUNDS_MIN: usize = 12;
-/// Latest rounds by which an active model is judged.
+/// Number of recent rounds over which an active model is evaluated.
 const RECENT: usize = 6;
 /// A model is promoted if its loss is at most this share of the best baseline's.
 pub const PROMOTE_RATIO: f64 = 0.95;
 /// Coverage of the P95 below which a model is not promoted.
 const COVERAGE_PROMOTE: f64 = 0.80;
-/// Coverage below which it does not stay: the loads are not those it was trained on.
+/// Coverage below which an active model is rolled back: the loads have drifted from its training data.
 const COVERAGE_KEEP: f64 = 0.70;
 
-/// The forecasts of one step that have come due, over all nodes of the cluster.
+/// Results of the forecasts made in one step, summed over all nodes of the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Round {
     /// Sum of the model's losses.
     pub model: f64,
-    /// The same of each baseline; `None` if one of its forecasts is not known.
+    /// Sum of each baseline's losses; `None` if one of its forecasts is missing.
     pub baselines: [Option<f64>; BASELINES.len()],
-    /// Values at or below their P95.
+    /// Number of actual values at or below their P95.
     pub covered: u32,
-    /// Values in all.
+    /// Total number of actual values.
     pub values: u32,
-    /// Forecasts summed.
+    /// Number of forecasts in the sums.
     pub forecasts: u32,
 }
 
-/// Sums over rounds.
+/// Mean losses and coverage over several rounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Balance {
     /// Mean loss of the model, in shares.
     pub model: f64,
-    /// The same of each baseline that is known in all rounds.
+    /// Mean loss of each baseline; `None` unless it is known in all rounds.
     pub baselines: [Option<f64>; BASELINES.len()],
     /// Share of values at or below their P95.
     pub coverage: f64,
@@ -57,25 +58,25 @@ impl Balance {
     }
 }
 
-/// Rounds of one model.
+/// The recent rounds of one model.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Record {
     rounds: VecDeque<Round>,
 }
 
-/// What a record says about its model.
+/// The result of evaluating a model's track record, with the reason.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Verdict {
-    /// It may count.
+    /// The model may be used.
     Wins(String),
-    /// Nothing is proven.
+    /// The evidence is inconclusive.
     Open(String),
-    /// It must not count.
+    /// The model must not be used.
     Loses(String),
 }
 
 impl Record {
-    /// Adds a round that has come due.
+    /// Adds a completed round.
     pub fn push(&mut self, round: Round) {
         self.rounds.push_back(round);
         if self.rounds.len() > ROUNDS_MAX {
@@ -83,24 +84,24 @@ impl Record {
         }
     }
 
-    /// Forgets all rounds.
+    /// Removes all rounds.
     pub fn clear(&mut self) {
         self.rounds.clear();
     }
 
-    /// Rounds remembered.
+    /// Returns the number of stored rounds.
     #[must_use]
     pub fn len(&self) -> usize {
         self.rounds.len()
     }
 
-    /// Whether none is remembered.
+    /// Returns `true` if no round is stored.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rounds.is_empty()
     }
 
-    /// Over the last `count` rounds; `None` without any.
+    /// Summarises the last `count` rounds; `None` if there are none.
     #[must_use]
     pub fn balance(&self, count: usize) -> Option<Balance> {
         let rounds = || self.rounds.iter().rev().take(count);
@@ -119,7 +120,8 @@ impl Record {
         })
     }
 
-    /// What the rounds say. `active`: whether the model counts now; what promotes is more than what keeps.
+    /// Evaluates the model. `active` is true if it is in use now: promotion has a higher bar than staying
+    /// active.
     #[must_use]
     pub fn verdict(&self, active: bool) -> Verdict {
         let rounds = self.len();
@@ -150,7 +152,7 @@ impl Record {
             recent.model
         );
         if active {
-            // Losing on a single short stretch is enough: what is lost by waiting is lost to somebody's placement.
+            // One short losing stretch is enough: waiting longer would cause bad placements.
             return if recent.model > best { Verdict::Loses(told) } else { Verdict::Wins(told) };
         }
         let wins = ratio <= PROMOTE_RATIO && all.model <= PROMOTE_RATIO * best_ever;

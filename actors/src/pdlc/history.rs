@@ -1,7 +1,7 @@
-//! What a node remembers of its own load: two rings of buckets, fine ones folded into steps.
+//! A node's load history: two ring buffers, one of fine buckets and one of the steps aggregated from them.
 //!
-//! It never leaves the node; what leaves is [`History::summary`]. Slots have fixed places on disk, each with a checksum, so
-//! a write that was torn costs one bucket.
+//! Only [`History::summary`] leaves the node. Each slot has a fixed position on disk and a checksum, so a
+//! torn write loses one bucket.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -14,27 +14,27 @@ use super::loss::quantile;
 pub const FINE_PER_STEP: u64 = 60;
 /// Fine buckets kept: twelve steps.
 pub const FINE_SLOTS: usize = 720;
-/// Steps kept: a week of five minutes each.
+/// Steps kept: one week of five-minute steps.
 pub const STEP_SLOTS: usize = 2_016;
-/// Steps of one season: a day of five minutes each.
+/// Steps in one season: one day of five-minute steps.
 pub const SEASON: u64 = 288;
 /// Bytes of one slot on disk: number, four shares, checksum.
 pub const SLOT_LEN: usize = 20;
 /// Bytes of both rings on disk.
 pub const RINGS_LEN: usize = (FINE_SLOTS + STEP_SLOTS) * SLOT_LEN;
-/// Steps of a window that may be missing; the value before stands for them.
+/// Maximum number of missing steps in a window; each is filled with the previous value.
 const HOLES_MAX: usize = WINDOW / 4;
 
-/// Shares of capacity, in thousandths.
+/// A load measurement, in thousandths of the node's capacity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Measured {
-    /// Processor used.
+    /// CPU used.
     pub cpu: u16,
     /// Memory used.
     pub memory: u16,
-    /// Processor promised to replicas.
+    /// CPU reserved for replicas.
     pub promised_cpu: u16,
-    /// Memory promised to replicas.
+    /// Memory reserved for replicas.
     pub promised_memory: u16,
 }
 
@@ -49,25 +49,25 @@ impl Measured {
     }
 }
 
-/// A share in thousandths, clipped to 0…1; what is no number is unknown.
+/// Converts a share to thousandths, clamped to 0…1. Returns `None` if it is not finite.
 #[must_use]
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 pub fn thousandths(share: f64) -> Option<u16> {
     share.is_finite().then(|| (share.clamp(0.0, 1.0) * f64::from(WHOLE)).round() as u16)
 }
 
-/// Bytes to be written at a place of the rings.
+/// A pending write of one slot to disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Write {
-    /// From the rings' start.
+    /// Byte offset from the start of the rings.
     pub offset: u64,
-    /// What.
+    /// The encoded slot.
     pub bytes: [u8; SLOT_LEN],
 }
 
 type Slot = Option<(u64, Measured)>;
 
-/// See the module.
+/// The load history of one node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct History {
     step_ms: u64,
@@ -78,14 +78,14 @@ pub struct History {
 }
 
 impl History {
-    /// An empty history of steps this long, at least [`FINE_PER_STEP`] milliseconds.
+    /// Creates an empty history. The step length is at least [`FINE_PER_STEP`] milliseconds.
     #[must_use]
     pub fn new(step_ms: u32) -> Self {
         let step_ms = u64::from(step_ms).max(FINE_PER_STEP);
         Self { step_ms, fine: vec![None; FINE_SLOTS], steps: vec![None; STEP_SLOTS], open: None }
     }
 
-    /// What rings on disk hold. Slots that are torn, or not where they belong, are unknown.
+    /// Restores a history from the rings on disk. Torn or misplaced slots are treated as missing.
     #[must_use]
     pub fn restore(step_ms: u32, rings: &[u8]) -> Self {
         let mut history = Self::new(step_ms);
@@ -106,14 +106,15 @@ impl History {
         self.step_ms / FINE_PER_STEP
     }
 
-    /// The step `now` lies in.
+    /// Returns the number of the step that contains `now`.
     #[must_use]
     pub fn step_of(&self, now: WallTime) -> u64 {
-        // Whole fine buckets, so that every one lies in exactly one step.
+        // Count in whole fine buckets, so that each bucket lies in exactly one step.
         now.0 / self.fine_ms() / FINE_PER_STEP
     }
 
-    /// Takes a measurement; returns what is to be written. A clock that went back only overwrites.
+    /// Adds a measurement and returns the slots to write. If the clock went back, slots are simply
+    /// overwritten.
     pub fn add(&mut self, now: WallTime, measured: Measured) -> Vec<Write> {
         let number = now.0 / self.fine_ms();
         let mut writes = Vec::new();
@@ -161,8 +162,8 @@ impl History {
             .map(|(_, measured)| measured)
     }
 
-    /// What others are told: the last complete steps, in thousandths and clipped. `None` while too much of them is not
-    /// known; a step that is missing is told as the one before it, never as none.
+    /// Returns the summary to publish: the last complete steps, in thousandths and clamped. A missing step
+    /// repeats the previous value rather than zero. Returns `None` if too many are missing.
     #[must_use]
     pub fn summary(&self, now: WallTime) -> Option<LoadFact> {
         let newest = self.step_of(now).checked_sub(1)?;
@@ -254,7 +255,7 @@ mod tests {
         Measured { cpu, memory: 500, promised_cpu: 100, promised_memory: 100 }
     }
 
-    /// One measurement in each fine bucket of the steps.
+    /// Adds one measurement to each fine bucket of `steps`.
     fn fill(history: &mut History, rings: &mut [u8], steps: std::ops::Range<u64>, cpu: impl Fn(u64) -> u16) {
         for bucket in steps.start * FINE_PER_STEP..steps.end * FINE_PER_STEP {
             let writes = history.add(WallTime(bucket * 10), measured(cpu(bucket / FINE_PER_STEP)));

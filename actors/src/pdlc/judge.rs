@@ -1,7 +1,9 @@
-//! A lead's judge of forecasts: makes them for every node, waits until they come due, and says whether they may count.
+//! The lead's forecast evaluator: forecasts each node's load, compares the forecasts with the actual load,
+//! and decides whether placement may use them.
 //!
-//! Two models at most: the active one, and one on trial beside it. A forecast that has come due is computed again from the
-//! past it was made from, which is kept; a model is judged only by forecasts from steps after it came.
+//! It holds at most two models: the active one and one on trial. It stores each forecast's input and
+//! recomputes the forecast once the outcome is known. A model is evaluated only on forecasts from steps after
+//! it arrived.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -18,54 +20,54 @@ use super::gate::{ROUNDS_MAX, ROUNDS_MIN, Record, Round, Verdict};
 use super::loss::loss;
 use super::outlook::Outlook;
 
-/// Nodes whose forecasts are judged; those beyond get forecasts all the same.
+/// Maximum number of nodes whose forecasts are evaluated. Further nodes still get forecasts.
 pub const JUDGED_NODES_MAX: usize = 256;
-/// Steps a summary may be old before its node has no forecast any more.
+/// Maximum age of a summary, in steps; a node with an older one gets no forecast.
 const FRESH_STEPS: u64 = 2;
-/// Steps a round waits for nodes that are late.
+/// Number of steps that a round waits for late nodes.
 const GRACE_STEPS: u64 = 2;
-/// A summary that speaks of steps this far ahead is nonsense.
+/// A summary dated more than this many steps ahead is invalid.
 const AHEAD_STEPS_MAX: u64 = 2;
 
-/// How far learning may go.
+/// Mode of load forecasting.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Learning {
-    /// Nothing is measured, told, trained or forecast.
+    /// Do not measure, publish, train or forecast.
     Off,
-    /// Forecasts are made and judged, and never count.
+    /// Make and evaluate forecasts, but never use them for placement.
     Shadow,
-    /// Forecasts count while they win.
+    /// Use forecasts for placement while they beat the baselines.
     #[default]
     On,
 }
 
-/// What people should hear of.
+/// Kind of an event for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JudgeNote {
-    /// A model counts from now on.
+    /// A model became active.
     Active,
-    /// A model does not count any more.
+    /// The active model was rolled back.
     RolledBack,
-    /// A model was not taken.
+    /// A model was rejected.
     Refused,
-    /// A node told nonsense.
+    /// A node published an invalid summary.
     Nonsense,
 }
 
-/// Kind and sentence.
+/// Events, each with its kind and message.
 type Notes = Vec<(JudgeNote, String)>;
 
-/// What a node says of its load.
+/// A node's published load summary.
 #[derive(Debug, Clone)]
 pub struct Seen<'a> {
-    /// Which.
+    /// The node.
     pub node: MemberId,
-    /// Its name, for people.
+    /// The node's name, for messages.
     pub name: &'a str,
-    /// What it says.
+    /// The summary.
     pub fact: &'a LoadFact,
 }
 
@@ -73,22 +75,22 @@ pub struct Seen<'a> {
 struct Tracked {
     version: u64,
     model: Forecaster,
-    /// Only forecasts from later steps are counted.
+    /// Only forecasts made after this step are evaluated.
     after: u64,
     record: Record,
-    /// Rounds that are not complete yet, by the step their forecasts were made in.
+    /// Incomplete rounds, by the step in which their forecasts were made.
     due: BTreeMap<u64, Round>,
 }
 
 #[derive(Debug, Clone, PartialEq, Default)]
 struct Node {
     newest: u64,
-    /// Pasts from which forecasts were made that have not come due, with their step: processor and memory.
+    /// Step and inputs (CPU, memory) of the forecasts whose outcome is not known yet.
     made: VecDeque<(u64, [Outlook; 2])>,
     now: Option<[Outlook; 2]>,
 }
 
-/// See the module.
+/// Makes and evaluates the load forecasts of one cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Judge {
     learning: Learning,
@@ -96,17 +98,17 @@ pub struct Judge {
     step_ms: u32,
     active: Option<Tracked>,
     trial: Option<Tracked>,
-    /// Highest version that was taken or refused.
+    /// Highest model version accepted or rejected so far.
     tried: u64,
     nodes: BTreeMap<MemberId, Node>,
-    /// Nodes that told nonsense and nothing sound since.
+    /// Nodes whose latest summary was invalid.
     distrusted: BTreeSet<MemberId>,
     since: WallTime,
     reason: String,
 }
 
 impl Judge {
-    /// Nothing is known yet.
+    /// Creates an evaluator without a model or any load data.
     #[must_use]
     pub fn new(learning: Learning, cluster: ClusterName, step_ms: u32, now: WallTime) -> Self {
         let reason = match learning {
@@ -127,7 +129,7 @@ impl Judge {
         }
     }
 
-    /// Takes what is known now. Returns what people should hear of, in order.
+    /// Processes the current summaries and the latest model. Returns events for operators, in order.
     pub fn observe(&mut self, now: WallTime, seen: &[Seen<'_>], model: Option<&ModelFact>) -> Notes {
         let mut notes = Vec::new();
         if self.learning == Learning::Off {
@@ -281,7 +283,7 @@ impl Judge {
     }
 
     fn roll_back(&mut self, now: WallTime, why: &str, notes: &mut Notes) {
-        // Whatever was proven was proven before this.
+        // The trial model's record predates the rollback, so it no longer proves anything.
         if let Some(trial) = &mut self.trial {
             trial.record.clear();
         }
@@ -314,7 +316,7 @@ impl Judge {
         self.active.as_ref().or(self.trial.as_ref())
     }
 
-    /// The model for the record of decisions, with how far it is trusted; empty where learning is off.
+    /// Returns the model's name and state for the decision log; empty if learning is off.
     #[must_use]
     pub fn label(&self) -> String {
         match (self.state(), self.shown()) {
@@ -325,7 +327,7 @@ impl Judge {
         }
     }
 
-    /// Forecasts that count, by node; `None` while none may.
+    /// Returns the forecast peaks by node, or `None` if no model is active.
     #[must_use]
     pub fn peaks(&self, now: WallTime) -> Option<BTreeMap<MemberId, Peak>> {
         let active = self.active.as_ref()?;
@@ -339,7 +341,7 @@ impl Judge {
         Some(peaks.collect())
     }
 
-    /// What is told of this gate.
+    /// Returns the gate's state for publishing.
     #[must_use]
     pub fn fact(&self) -> GateFact {
         let shown = self.shown();
@@ -364,7 +366,7 @@ impl Judge {
     }
 }
 
-/// The losses of a model and of the baselines that are known, in millionths.
+/// Returns the losses of a model and of the known baselines, in millionths.
 #[must_use]
 pub fn losses(model: f64, baselines: &[Option<f64>; BASELINES.len()]) -> Vec<LossPpm> {
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
@@ -374,7 +376,8 @@ pub fn losses(model: f64, baselines: &[Option<f64>; BASELINES.len()]) -> Vec<Los
     std::iter::once(("model".to_owned(), ppm(model))).chain(known).collect()
 }
 
-/// What came in the [`HORIZON`] steps after `made`, as far as a window that ends with `newest` shows all of it.
+/// Returns the actual load in the [`HORIZON`] steps after `made`, if the window ending at `newest` covers
+/// them all.
 fn came(now: &Outlook, made: u64, newest: u64) -> Option<[f32; HORIZON]> {
     let back = usize::try_from(newest.checked_sub(made + 1)?).ok()?;
     let first = (WINDOW - 1).checked_sub(back)?;

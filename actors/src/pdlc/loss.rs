@@ -1,7 +1,8 @@
-//! How good a forecast was.
+//! Loss functions that measure the quality of a forecast.
 //!
-//! Pinball loss (Koenker and Bassett, «Regression quantiles», Econometrica 46, 1978): for quantile q it costs q per unit
-//! above the forecast and 1 − q per unit below it, and is least for the true quantile.
+//! The measure is the pinball loss (Koenker and Bassett, «Regression quantiles», Econometrica 46, 1978). For
+//! quantile q it costs q per unit above the forecast and 1 − q per unit below it, and the true quantile
+//! minimises it.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -10,14 +11,14 @@ use codeco_protocol::gossip::HORIZON;
 /// A forecast of the next [`HORIZON`] steps, in shares.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Forecast {
-    /// As likely too low as too high.
+    /// Median forecast for each step.
     pub p50: [f32; HORIZON],
-    /// Reached or passed in one case of twenty.
+    /// 95th percentile for each step: reached or exceeded in one case of twenty.
     pub p95: [f32; HORIZON],
 }
 
 impl Forecast {
-    /// The largest P95 of the horizon: what must be reckoned with.
+    /// Returns the largest P95 of the horizon, which is the load to plan for.
     #[must_use]
     pub fn peak(&self) -> f32 {
         self.p95.iter().copied().fold(0.0, f32::max)
@@ -31,7 +32,8 @@ pub fn pinball(q: f32, actual: f32, forecast: f32) -> f32 {
     if above >= 0.0 { q * above } else { (q - 1.0) * above }
 }
 
-/// Mean pinball loss of both quantiles over the horizon, and how many values were at or below their P95.
+/// Returns the mean pinball loss of both quantiles over the horizon, and the number of values at or below
+/// their P95.
 #[must_use]
 pub fn loss(forecast: &Forecast, actual: &[f32; HORIZON]) -> (f64, u32) {
     let mut sum = 0.0;
@@ -45,7 +47,7 @@ pub fn loss(forecast: &Forecast, actual: &[f32; HORIZON]) -> (f64, u32) {
     (sum / count, covered)
 }
 
-/// The `q` quantile of `values`, the nearest rank at or above; 0 without values.
+/// Returns the `q` quantile of `values` (nearest rank, rounded up), or 0 if there are none.
 #[must_use]
 pub fn quantile(values: &[f32], q: f32) -> f32 {
     let mut sorted = values.to_vec();

@@ -1,10 +1,12 @@
-//! Privacy-preserving Decentralised Learning and Context-awareness: forecasts of load, and how far they are trusted.
+//! Privacy-preserving Decentralised Learning and Context-awareness: load forecasts, and the checks that
+//! decide whether they are used.
 //!
-//! Advice, never authority. A node keeps its measurements to itself ([`history`]) and tells a clipped summary; a hub
-//! trains a model on such summaries; leads make forecasts with it ([`forecaster`]) and judge them against the best of
-//! simple baselines ([`judge`], [`gate`]). Only while the model wins does its forecast become one part of a score.
+//! Forecasts are only advice. A node keeps its raw measurements private ([`history`]) and publishes a clamped
+//! summary. A hub trains a model on these summaries. Leads forecast with the model ([`forecaster`]) and
+//! compare it with the best of several simple baselines ([`judge`], [`gate`]). The forecast is part of the
+//! placement score only while the model wins.
 //!
-//! All of this is pure: no clock, no file, no tensor library. [`sampler`] and [`store`] are the shell.
+//! [`sampler`] and [`store`] are the shell. The rest is pure: no clock, no files, no tensor library.
 
 pub mod baseline;
 pub mod forecaster;
@@ -19,13 +21,13 @@ pub mod views;
 
 pub use codeco_protocol::gossip::{HORIZON, WINDOW};
 
-/// Length of a step of load when nobody says otherwise, in milliseconds: as in most public series.
+/// Default length of a load step, in milliseconds; the same as in most public load series.
 pub const LOAD_STEP_MS_DEFAULT: u32 = 300_000;
-/// Lengths of a step that are allowed.
+/// Allowed step lengths, in milliseconds.
 pub const LOAD_STEP_MS: std::ops::RangeInclusive<u32> = 120..=3_600_000;
 
-/// Whether a step may be this long. A step is sixty fine buckets of whole milliseconds, or its number would be another one
-/// for whoever counts in steps.
+/// Returns `true` if `step_ms` is a valid step length. It must divide into sixty fine buckets of whole
+/// milliseconds; otherwise counting in buckets and counting in steps would give different step numbers.
 #[must_use]
 pub fn is_load_step(step_ms: u32) -> bool {
     LOAD_STEP_MS.contains(&step_ms) && u64::from(step_ms).is_multiple_of(history::FINE_PER_STEP)

@@ -1,4 +1,4 @@
-//! What a forecast starts from: the recent past of one series, and how it is put to a model.
+//! The input of a forecast: the recent past of one load series, and its encoding as model features.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -6,26 +6,26 @@ use codeco_protocol::gossip::{HORIZON, LoadSeries, WHOLE, WINDOW};
 
 use super::loss::quantile;
 
-/// Inputs of a model: the lags; median, least and largest of them; mean and median of all that is known; the last season;
-/// whether there is one; the logarithm of the scale.
+/// Number of model features: the lags; their median, minimum and maximum; the long-term mean and median; the
+/// last season; a flag for having a season; the logarithm of the scale.
 pub const INPUTS: usize = WINDOW + 3 + 2 + HORIZON + 2;
 /// Weight of the newest value in the moving average (EWMA) that is both a baseline and the model's level.
 pub const EWMA_WEIGHT: f32 = 0.3;
-/// Smallest scale, in shares: below that, changes do not matter.
+/// Minimum scale, as a share of capacity; smaller changes do not matter.
 const SCALE_MIN: f32 = 0.01;
-/// Inputs are clipped to so many scales: one outlier must not carry a forecast away.
+/// Features are clipped to this multiple of the scale, so that one outlier cannot dominate a forecast.
 const CLIP: f32 = 6.0;
 
-/// The recent past of a series, in shares.
+/// The recent past of a load series, in shares of capacity.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Outlook {
-    /// Oldest first.
+    /// The latest values, oldest first.
     pub window: [f32; WINDOW],
-    /// What followed this time one season ago.
+    /// The values that followed this time one season ago.
     pub season: Option<[f32; HORIZON]>,
-    /// Mean of all that is known.
+    /// Long-term mean of the series.
     pub mean: f32,
-    /// Median of all that is known.
+    /// Long-term median of the series.
     pub median: f32,
 }
 
@@ -39,7 +39,7 @@ fn array<const N: usize>(list: &[u16]) -> Option<[f32; N]> {
 }
 
 impl Outlook {
-    /// Of a summary. `None` if it is not of the right length.
+    /// Converts a published series. Returns `None` if its window has the wrong length.
     #[must_use]
     pub fn of(series: &LoadSeries) -> Option<Self> {
         Some(Self {
@@ -62,7 +62,8 @@ impl Outlook {
         self.window.iter().skip(1).fold(self.window[0], |level, value| level + EWMA_WEIGHT * (value - level))
     }
 
-    /// Mean absolute deviation from the moving average, at least a hundredth: the unit in which a model sees the series.
+    /// Returns the mean absolute deviation from the moving average, at least 0.01. Features are expressed in
+    /// this unit.
     #[must_use]
     pub fn scale(&self) -> f32 {
         let level = self.ewma();
@@ -71,7 +72,7 @@ impl Outlook {
         mean.max(SCALE_MIN)
     }
 
-    /// What a model sees: free of level and scale, and clipped.
+    /// Returns the model's features: normalised for level and scale, and clipped.
     #[must_use]
     pub fn inputs(&self) -> [f32; INPUTS] {
         let (level, scale) = (self.ewma(), self.scale());

@@ -1,20 +1,20 @@
-//! The real load of this machine, from `/proc` (see proc(5)), or replayed from a file where nodes are only played.
+//! Samples the machine's load from `/proc` (see proc(5)), or replays it from a file for simulated nodes.
 
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::text;
 
-/// Longest file of replayed loads.
+/// Maximum size of a replay file, in bytes.
 const REPLAY_LEN_MAX: usize = 1 << 20;
 
-/// Jiffies since boot: all, and those in which the processor was busy.
+/// Total and busy CPU jiffies since boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Jiffies {
     all: u64,
     busy: u64,
 }
 
-/// Reads the load again and again.
+/// Periodic sampler of CPU and memory load.
 #[derive(Debug)]
 pub struct Sampler {
     before: Option<Jiffies>,
@@ -22,14 +22,14 @@ pub struct Sampler {
 }
 
 impl Sampler {
-    /// Of this machine, or of the file `replay`: one line for each step, each with the shares of processor and memory used,
-    /// such as `0.25 0.5`; after the last line comes the first again.
+    /// Creates a sampler for this machine, or for the file `replay`. The file has one line per step with the
+    /// shares of CPU and memory used, such as `0.25 0.5`, and is replayed in a loop.
     #[must_use]
     pub fn new(replay: Option<PathBuf>) -> Self {
         Self { before: None, replay }
     }
 
-    /// Shares of processor (since the last call) and memory in use. `None` where that is not known: never zero.
+    /// Returns the shares of CPU (since the last call) and memory in use. Unknown load is `None`, never zero.
     pub fn sample(&mut self, step: u64) -> Option<(f64, f64)> {
         match &self.replay {
             Some(path) => replayed(path, step),
@@ -43,11 +43,11 @@ impl Sampler {
     }
 }
 
-/// Steps of a file of loads; `None` for a line that is not two shares.
+/// Parses the steps of a replay file; a line that is not two shares gives `None`.
 fn steps(path: &Path) -> std::io::Result<Vec<Option<(f64, f64)>>> {
     let table = text::read_file(path, REPLAY_LEN_MAX)?;
     let rows = table.lines().filter(|line| line.chars().any(char::is_alphanumeric));
-    // A header, or a title.
+    // Skip a header or title.
     Ok(rows
         .skip_while(|line| line.trim_start_matches([' ', '"', '#']).starts_with(char::is_alphabetic))
         .map(shares)
@@ -70,7 +70,7 @@ fn replayed(path: &Path, step: u64) -> Option<(f64, f64)> {
     *steps.get(usize::try_from(step.checked_rem(steps.len() as u64)?).ok()?)?
 }
 
-/// The first fault of a file of loads, for a warning.
+/// Describes the first problem in a replay file, for a warning.
 #[must_use]
 pub fn replay_trouble(path: &Path) -> Option<String> {
     let steps = match steps(path) {
@@ -84,7 +84,8 @@ pub fn replay_trouble(path: &Path) -> Option<String> {
     Some(format!("step {} is not two shares from 0 to 1, such as `0.25 0.5` or `25% 50%`", wrong + 1))
 }
 
-/// The first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal. Guest time is part of user time.
+/// Parses the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal. Guest time
+/// is part of user time.
 fn jiffies(stat: &str) -> Option<Jiffies> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let fields: Vec<u64> = line.split_whitespace().take(8).map_while(|field| field.parse().ok()).collect();
@@ -96,7 +97,7 @@ fn jiffies(stat: &str) -> Option<Jiffies> {
 #[allow(clippy::cast_precision_loss)]
 fn busy(before: Jiffies, now: Jiffies) -> Option<f64> {
     let all = now.all.checked_sub(before.all).filter(|all| *all > 0)?;
-    // The counters of some kernels go back a little.
+    // On some kernels the counters can decrease slightly.
     Some(now.busy.saturating_sub(before.busy) as f64 / all as f64)
 }
 

@@ -1,5 +1,5 @@
-//! History and model on disk. Neither is a promise: nothing is synced, what the kernel has survives kill -9, and an error
-//! costs advice, never a decision.
+//! Stores the load history and the model on disk. Writes are not synced: the page cache survives kill -9, and
+//! an error only loses advice, never a decision.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write as _};
@@ -13,20 +13,20 @@ use super::forecaster::Forecaster;
 use super::history::{History, RINGS_LEN, Write};
 
 const MAGIC: &[u8; 8] = b"cdcoLD01";
-/// Magic and length of a step.
+/// Size of the header: the magic and the step length.
 const HEADER_LEN: usize = 12;
 
-/// A history and the file it lives in.
+/// The file that stores a load history.
 #[derive(Debug)]
 pub struct HistoryFile {
     file: File,
 }
 
 impl HistoryFile {
-    /// Opens or makes the file. One of another step length, or of another kind, begins anew.
+    /// Opens or creates the file and returns its history. A file with another step length or format is reset.
     ///
     /// # Errors
-    /// What the system said.
+    /// Any I/O error.
     pub fn open(path: &Path, step_ms: u32) -> std::io::Result<(Self, History)> {
         let mut file = OpenOptions::new().create(true).read(true).write(true).truncate(false).open(path)?;
         let mut bytes = Vec::with_capacity(HEADER_LEN + RINGS_LEN);
@@ -47,7 +47,7 @@ impl HistoryFile {
     /// Writes slots.
     ///
     /// # Errors
-    /// What the system said; the history in memory goes on.
+    /// Any I/O error; the history in memory is unaffected.
     pub fn write(&self, writes: &[Write]) -> std::io::Result<()> {
         writes
             .iter()
@@ -55,10 +55,10 @@ impl HistoryFile {
     }
 }
 
-/// Keeps a model for the time when no hub can be reached.
+/// Saves a model for use while no hub is reachable.
 ///
 /// # Errors
-/// What went wrong, for people; what was kept before stays.
+/// A description of the failure; the previously saved model is left intact.
 pub fn keep_model(path: &Path, fact: &ModelFact) -> Result<(), String> {
     let bytes = wire::encode(fact).map_err(|e| e.to_string())?;
     let draft = path.with_extension("new");
@@ -66,10 +66,10 @@ pub fn keep_model(path: &Path, fact: &ModelFact) -> Result<(), String> {
     written.and_then(|()| std::fs::rename(&draft, path)).map_err(|e| format!("{}: {e}", path.display()))
 }
 
-/// The model kept, if there is one that passes every check.
+/// Loads and validates the saved model, if there is one.
 ///
 /// # Errors
-/// Why there is a file, but no model.
+/// A description of the problem if the file exists but holds no valid model.
 pub fn kept_model(path: &Path) -> Result<Option<ModelFact>, String> {
     let Ok(file) = File::open(path) else { return Ok(None) };
     let refused = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());

@@ -1,4 +1,4 @@
-//! Models and gates as people read them, from what members have told.
+//! API views of models and gates, built from the facts that members publish.
 
 use codeco_protocol::api::{LossView, ModelState, ModelView};
 use codeco_protocol::gossip::{Fact, FactKey, GateFact, GateState, LossPpm, ModelFact, WHOLE};
@@ -6,10 +6,10 @@ use codeco_protocol::units::BootTime;
 
 use crate::fabric::Commons;
 
-/// What is forecast.
+/// Name of the model.
 const MODEL: &str = "load-forecast";
 
-/// Gates first, by cluster, then learners, by name. `name` is this member's own.
+/// Returns the gates sorted by cluster, then the learners sorted by name. `name` is this member's name.
 #[must_use]
 pub fn model_views(commons: &Commons, name: &str, now: BootTime) -> Vec<ModelView> {
     let (mut gates, mut learners) = (Vec::new(), Vec::new());
@@ -27,7 +27,7 @@ pub fn model_views(commons: &Commons, name: &str, now: BootTime) -> Vec<ModelVie
     commons.with_views(|views| {
         for view in views.iter() {
             let age_ms = view.age(now).0 / 1_000;
-            // Only a member of a cluster speaks for its gate.
+            // Accept a cluster's gate only from a member of that cluster.
             if let Some(gate) = view.gate()
                 && view.identity.cluster() == Some(&gate.cluster)
                 && gate.check().is_ok()
@@ -42,7 +42,7 @@ pub fn model_views(commons: &Commons, name: &str, now: BootTime) -> Vec<ModelVie
             }
         }
     });
-    // Of two that speak for one cluster, the later: a former lead's word is the older one.
+    // If two members report the same cluster's gate, keep the newer report: the older is from a former lead.
     gates.sort_by(|a: &ModelView, b| (&a.place, a.age_ms).cmp(&(&b.place, b.age_ms)));
     gates.dedup_by(|later, first| later.place == first.place);
     learners.sort_by(|a, b| a.place.cmp(&b.place));

@@ -1,4 +1,4 @@
-//! Configuration: one struct gives file, flags, environment and documentation.
+//! Configuration: one struct defines the file format, flags, environment variables and documentation.
 //!
 //! Options are a clap `Args` struct of optional fields that also derives `Deserialize`. Flags win over the environment
 //! (both read by clap), the environment over the file, the file over the defaults.
@@ -13,25 +13,25 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// Longest configuration file.
 const FILE_MAX: usize = 1 << 20;
 
-/// Why a configuration cannot be used. Nothing was started.
+/// An unusable configuration. Nothing was started.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file.
+    /// The configuration file cannot be read or parsed.
     #[error("configuration file {path}: {detail}")]
     File {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
-    /// A value.
+    /// An option has an invalid value.
     #[error("configuration: {field}: found {found}, expected {expected}")]
     Value {
         /// Name of the option.
         field: &'static str,
-        /// What was found.
+        /// The value that was found.
         found: String,
-        /// What was expected.
+        /// Description of the valid values.
         expected: String,
     },
 }
@@ -46,7 +46,7 @@ pub fn load_file<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
     toml::from_str(&text).map_err(|e| file(e.to_string()))
 }
 
-/// Reads a quantity of a file, with or without quotes.
+/// Deserializes a quantity in a file, with or without quotes.
 ///
 /// # Errors
 /// If it is neither text nor number.
@@ -62,7 +62,7 @@ pub fn text_or_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Strin
 /// Reads the address of a member.
 ///
 /// # Errors
-/// The text found, and the form expected.
+/// A message with the text that was found and the expected form.
 pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let expected = "expected a numeric address and a port, such as 10.0.0.5:7300 or [fd00::5]:7300";
     text.trim().parse().map_err(|_| format!("found {text:?}, {expected}: names of hosts are not looked up"))
@@ -79,7 +79,7 @@ pub fn addresses<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SocketAddr>, 
         .collect()
 }
 
-/// Fills what `options` leaves open from `file`.
+/// Fills the unset fields of `options` from `file`.
 ///
 /// # Errors
 /// [`ConfigError::File`] if the two do not fit together, which would be a bug in the option struct.

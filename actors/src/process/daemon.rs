@@ -1,4 +1,4 @@
-//! What a long-running program does before and after its work: logs, threads, signals.
+//! Setup and shutdown of a long-running program: logging, threads, signals.
 
 use std::io::IsTerminal as _;
 
@@ -12,33 +12,33 @@ use tracing_subscriber::EnvFilter;
 
 const LOG_DEFAULT: &str = "info,ractor=error,ractor_cluster=error,kube_client=off";
 
-/// How log lines look.
+/// Format of log lines.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 /// Options every long-running program has.
 #[derive(Debug, Clone, Args)]
 pub struct DaemonOptions {
-    /// Filter of the log, such as info or codeco_actors=debug [default: info, and less of libraries].
+    /// Log filter, such as info or codeco_actors=debug [default: info, with less output from libraries].
     #[arg(long, env = "CODECO_LOG")]
     pub log: Option<String>,
-    /// Form of log lines; they go to standard error [default: text].
+    /// Format of log lines, which are written to standard error [default: text].
     #[arg(long, env = "CODECO_LOG_FORMAT", value_enum)]
     pub log_format: Option<LogFormat>,
-    /// Stop in order when standard input ends: the parent that holds its other end has gone.
+    /// Shut down cleanly when standard input closes, which means that the parent process is gone.
     #[arg(long, env = "CODECO_EXIT_WITH_STDIN", hide = true)]
     pub exit_with_stdin: bool,
 }
 
 impl DaemonOptions {
-    /// These options, with those of a file where they leave something open.
+    /// Returns these options, with unset ones filled from the values of a configuration file.
     #[must_use]
     pub fn or(&self, log: Option<&str>, log_format: Option<LogFormat>) -> Self {
         Self {
@@ -49,11 +49,11 @@ impl DaemonOptions {
     }
 }
 
-/// Runs `work` on a runtime with one worker thread and a few for blocking calls, with logs as asked for. The future handed
-/// to `work` resolves when the process is told to stop.
+/// Sets up logging and runs `work` on a runtime with one worker thread and a few threads for blocking calls.
+/// The future passed to `work` resolves when the process is asked to stop.
 ///
 /// # Errors
-/// What `work` says, or why there is no runtime.
+/// The error of `work`, or the reason why the runtime could not start.
 pub fn run_daemon<F, Fut>(options: &DaemonOptions, work: F) -> Result<(), String>
 where
     F: FnOnce(BoxFuture<'static, ()>) -> Fut,
@@ -64,7 +64,7 @@ where
 
 type Work<'a> = Box<dyn FnOnce(BoxFuture<'static, ()>) -> LocalBoxFuture<'a, Result<(), String>> + 'a>;
 
-/// Not generic, so that runtime and log are compiled here and not once more for every program.
+/// Not generic, so that the runtime and logging are compiled once here instead of in every program.
 fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
     let log = options.log.as_deref().unwrap_or(LOG_DEFAULT);
     let filter = EnvFilter::try_new(log).map_err(|e| format!("--log {log:?}: {e}"))?;
@@ -81,12 +81,12 @@ fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
         .map_err(|e| format!("no threads to run on: {e}"))?;
     let with_stdin = options.exit_with_stdin;
     let result = runtime.block_on(async { work(Box::pin(told_to_stop(with_stdin))).await });
-    // A blocked read of standard input must not keep the process.
+    // A blocked read of standard input must not keep the process alive.
     runtime.shutdown_timeout(std::time::Duration::from_millis(200));
     result
 }
 
-/// Resolves on SIGTERM, on SIGINT, or at the end of standard input where that counts.
+/// Resolves on SIGTERM, on SIGINT, or at the end of standard input if `with_stdin` is set.
 async fn told_to_stop(with_stdin: bool) {
     let (Ok(mut terminate), Ok(mut interrupt)) =
         (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))

@@ -1,4 +1,4 @@
-//! What a member finds when it looks after itself: each check says what it did, what it found, and what to do.
+//! A member's health checks for `codeco doctor`. Each check reports its method, its result and a remedy.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -15,26 +15,26 @@ use futures::future::join_all;
 use super::Member;
 use crate::clock::wall_now;
 
-/// How long to wait for a UDP answer; with all else it stays below what an asker waits.
+/// Timeout for a UDP reply. Together with the other checks it stays below the caller's timeout.
 const REACH: Duration = Duration::from_millis(900);
-/// Syncs measured, and how long that may take in all.
+/// Number of disk syncs to measure.
 const SYNCS: usize = 8;
-/// See [`SYNCS`].
+/// Time limit for measuring all [`SYNCS`].
 const SYNCS_WITHIN: Duration = Duration::from_millis(900);
 /// Bytes of one measured write: more than most records of a journal.
 const SYNC_LEN: usize = 1_024;
-/// A sync that takes longer is a warning.
+/// A slower sync causes a warning.
 const SYNC_SLOW: Duration = Duration::from_millis(20);
-/// A sync that takes longer keeps promises waiting for so long that leases end.
+/// A slower sync fails the check: it delays journalled replies so much that leases expire.
 const SYNC_FAILED: Duration = Duration::from_millis(250);
 /// QUIC needs paths that carry this (RFC 9000 §14).
 const MTU_MIN: u16 = 1_200;
-/// Free space below which journals are soon in danger, and below which they are.
+/// Free disk space below which the check warns, and below which it fails.
 const DISK_LOW: (u64, u64) = (1 << 30, 64 << 20);
-/// Life left of a certificate below which its renewal should have happened.
+/// Remaining lifetime below which a certificate should already have been renewed.
 const CERTIFICATE_LOW_MS: u64 = 4 * 3_600_000;
 
-/// All checks of this process.
+/// Runs all checks of this process.
 pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     let hubs = member.hubs.get().cloned().unwrap_or_default();
     let udp = join_all(hubs.into_iter().map(|hub| hub_by_udp(member, hub)));
@@ -46,12 +46,12 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(links(member));
     checks.extend(super::Reach::of(member).check());
     checks.push(certificate(member.fact().certificate_expires, wall_now()));
-    // A task that was cancelled has ended with the process.
+    // The task is cancelled only when the process is ending.
     checks.extend(disk.unwrap_or_default());
     CheckUp { now: wall_now(), checks }
 }
 
-/// Whether a hub can be reached: by the connection there is, or else by a datagram of any kind.
+/// Checks that a hub is reachable: by the existing connection, or else with a UDP probe.
 async fn hub_by_udp(member: &Member, hub: SocketAddr) -> CheckView {
     let links = member.commons.links();
     let linked = links
@@ -75,7 +75,7 @@ async fn hub_by_udp(member: &Member, hub: SocketAddr) -> CheckView {
     )
 }
 
-/// A way that is fine does not help whoever has no connection.
+/// Turns a passed check into a warning: a working UDP path does not help if there is still no connection.
 fn fine_but(mut check: CheckView, next: &str) -> CheckView {
     if check.verdict == Verdict::Ok {
         check.verdict = Verdict::Warning;
@@ -84,7 +84,7 @@ fn fine_but(mut check: CheckView, next: &str) -> CheckView {
     check
 }
 
-/// Whether UDP gets to `address` and back.
+/// Checks that UDP packets reach `address` and that replies come back.
 pub async fn udp(check: &str, address: SocketAddr, within: Duration) -> CheckView {
     let did = format!("sent UDP datagrams of 1200 bytes to {address} that any QUIC server answers");
     match reach(address, within).await {
@@ -114,7 +114,7 @@ async fn own_port(member: &Member) -> Option<CheckView> {
     Some(udp(&format!("port {listens}/udp"), here, REACH).await)
 }
 
-/// What NetMA sees: who does not answer, and how large packets may be.
+/// Checks NetMA's measurements for peers that do not answer, and for a small path MTU.
 fn links(member: &Member) -> Vec<CheckView> {
     let links = member.network.links(&member.name);
     let count = |status| links.iter().filter(|link| link.status == status).count();
@@ -173,12 +173,12 @@ fn certificate(expires: WallTime, now: WallTime) -> CheckView {
     }
 }
 
-/// How long a journal waits for the disk.
+/// Checks the latency of syncing a journal to disk.
 fn journal_sync(state: &Path) -> CheckView {
     let path = state.join("doctor.tmp");
     let did = format!("wrote and synced {SYNC_LEN} bytes up to {SYNCS} times in {}", state.display());
     let measured = measure_syncs(&path);
-    // Only of use for this; if it cannot be removed, the next check says why.
+    // The file is only needed for the measurement. If it cannot be removed, the next check reports the cause.
     let _ = std::fs::remove_file(&path);
     match measured {
         Err(error) => CheckView::new("journal sync", Verdict::Failed, did, format!("failed: {error}"))

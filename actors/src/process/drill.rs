@@ -13,49 +13,49 @@ use rustix::process::{Signal, getpid, kill_process};
 
 use crate::fabric::Commons;
 
-/// Longest pause: whoever forgets one finds the member back.
+/// Maximum length of a pause, so that a member resumes even if the operator forgets it.
 pub const PAUSE_SECONDS_MAX: u32 = 600;
-/// Between the answer and the fault, so that the answer still gets out.
+/// Delay before a fault takes effect, so that the reply is still sent.
 const ANSWER_FIRST: Duration = Duration::from_millis(150);
 
 /// A fault of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Fault {
-    /// Packets between it and others are treated badly.
+    /// Drops or delays packets between this member and others.
     Network {
-        /// Which others.
+        /// The affected peers.
         others: Others,
-        /// How.
+        /// The loss, delay or cut to apply.
         what: Impairment,
-        /// For how long.
+        /// Duration of the fault.
         seconds: u32,
     },
-    /// All bad treatment of packets ends.
+    /// Ends all network faults.
     Heal,
-    /// It stops as by SIGSTOP, and goes on after this many seconds.
+    /// Suspends the process with SIGSTOP and resumes it after `seconds`.
     Pause {
         /// At most [`PAUSE_SECONDS_MAX`].
         seconds: u32,
     },
-    /// It dies as by SIGKILL.
+    /// Kills the process with SIGKILL.
     Kill,
 }
 
-/// Other members, as seen from one. Who is meant is looked up when the fault begins; addresses do not change later.
+/// The peers that a network fault affects. Their addresses are resolved once, when the fault begins.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Others {
-    /// All of them.
+    /// All peers.
     Everybody,
-    /// All but those of its own cluster.
+    /// All peers outside the member's own cluster.
     OtherClusters,
-    /// These.
+    /// The listed members.
     Members(Vec<MemberId>),
 }
 
-/// Carries out `fault` on this process, a moment after it has returned.
+/// Applies `fault` to this process, shortly after this function returns.
 ///
 /// # Errors
-/// What is wrong with the fault, for people. Nothing has happened then.
+/// A message for the user if the fault is invalid. Nothing has happened then.
 pub(super) fn inject(commons: &Arc<Commons>, fault: Fault) -> Result<(), String> {
     match fault {
         Fault::Heal => {
@@ -102,7 +102,7 @@ fn signal(signal: Signal) {
     }
 }
 
-/// A stopped process cannot wake itself: a child does.
+/// Spawns a child process that resumes this one, because a stopped process cannot resume itself.
 fn wake_later(seconds: u32) -> std::io::Result<()> {
     let pid = getpid().as_raw_nonzero();
     let mut child = Command::new("sh")
@@ -111,15 +111,15 @@ fn wake_later(seconds: u32) -> std::io::Result<()> {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()?;
-    // Awaited so that it leaves no zombie; it ends by itself.
+    // Wait for the child so that it leaves no zombie; it exits by itself.
     std::thread::spawn(move || child.wait());
     Ok(())
 }
 
-/// Where the members meant are: their connections' addresses, and those they spread.
+/// Resolves the affected peers to addresses: those of their connections, and those that they publish.
 fn peers(commons: &Commons, others: &Others) -> Result<Peers, String> {
     let own_cluster = commons.own.cluster();
-    // Packets of a member that come through a relay are packets of that member.
+    // Include each member's virtual address, so that relayed packets are affected too.
     let relayed = |identity: &Identity| commons.transport.relaying().address_of(identity.id);
     let addresses = |wanted: &dyn Fn(&Identity) -> bool| -> Vec<SocketAddr> {
         let mut found = BTreeSet::new();

@@ -11,15 +11,16 @@ use super::drill::{self, Fault};
 use crate::fabric::Commons;
 use crate::supervision::ChildRef;
 
-/// How long to wait for an actor to run again before the next panic: longer than until one that was given up is tried again.
+/// Time to wait for an actor to restart before the next panic. Longer than the retry delay of an actor that
+/// was given up.
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(90);
-/// Most panics asked for at once.
+/// Maximum number of panics in one request.
 const TIMES_MAX: u32 = 1_000;
 
-/// Makes one actor panic once; `false` if it does not run any more.
+/// Makes one actor panic once. Returns `false` if the actor no longer runs.
 pub type Panic = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// The actors that can be made to panic, by name, and the process they live in.
+/// Fault injection for a process: its actors that can be made to panic, by name, and its network.
 #[derive(Clone)]
 pub struct Faults {
     enabled: bool,
@@ -28,7 +29,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// No actors yet.
+    /// Creates a fault injector without actors.
     #[must_use]
     pub fn new(enabled: bool, commons: Arc<Commons>) -> Self {
         Self { enabled, commons, actors: BTreeMap::new() }
@@ -48,19 +49,19 @@ impl Faults {
         Err("faults are not enabled on this member; start it with --faults".into())
     }
 
-    /// A fault of the whole process or of its network, a moment after this has returned.
+    /// Injects a fault into the whole process or its network. It takes effect shortly after this returns.
     ///
     /// # Errors
-    /// What is wrong with the request, for people.
+    /// A message for the user if the request is invalid or faults are disabled.
     pub fn inject(&self, fault: Fault) -> Result<(), String> {
         self.check_enabled()?;
         drill::inject(&self.commons, fault)
     }
 
-    /// Makes an actor panic `times` times, each time it runs again. Returns at once.
+    /// Makes an actor panic `times` times, once after each restart. Returns at once.
     ///
     /// # Errors
-    /// What is wrong with the request, for people.
+    /// A message for the user if the request is invalid or faults are disabled.
     pub fn panic(&self, actor: &str, times: u32) -> Result<(), String> {
         self.check_enabled()?;
         let name = actor.rsplit('/').next().unwrap_or(actor);
@@ -82,7 +83,8 @@ impl Faults {
     }
 }
 
-/// A panic by sending `message` to the present incarnation of `child`, then waiting for its end.
+/// Returns a trigger that sends `message` to the current instance of `child` and waits for that instance to
+/// end.
 pub fn panic_by<M: Send + 'static>(
     child: &ChildRef<M>,
     message: impl Fn() -> M + Send + Sync + 'static,
@@ -98,7 +100,7 @@ pub fn panic_by<M: Send + 'static>(
             if running.send(message()).is_err() {
                 return true;
             }
-            // An end that takes longer shows in the list of actors.
+            // A timeout is ignored here: the list of actors shows an actor that does not end.
             let _ = running.actor().get_cell().wait(Some(RUNNING_TIMEOUT)).await;
             true
         }

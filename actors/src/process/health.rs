@@ -13,10 +13,11 @@ use tokio::net::TcpListener;
 use super::metrics::{Samples, classic, render};
 use super::readiness::Readiness;
 
-/// Serves until `shutdown` resolves. Boxed at both ends, so that the server is compiled here only.
+/// Serves until `shutdown` resolves. Both futures are boxed so that the server is compiled only in this
+/// crate.
 ///
 /// # Errors
-/// What the listener says.
+/// The listener's I/O error.
 pub fn serve_health(
     listener: TcpListener,
     readiness: Readiness,

@@ -1,5 +1,5 @@
-//! What every member does about certificates: it passes on whom to trust, lets go of the revoked, and says how it
-//! stands with its own.
+//! Trust maintenance on every member: propagates the trust list, disconnects revoked peers, and publishes the
+//! status of the member's own certificate.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,39 +16,39 @@ use super::member::Member;
 use crate::evidence::Note;
 use crate::fabric::{InspectRequest, inspect};
 
-/// Members asked for a newer list at once.
+/// Maximum number of peers asked for a newer trust list per tick.
 const ASKED_AT_ONCE: usize = 2;
 
-/// What a member says of its certificate beside the certificate itself.
+/// The certificate status that a member publishes along with its certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct IdentityState {
-    /// How often it has got a fresh one since its process started.
+    /// Number of renewals since the process started.
     pub renewals: u32,
-    /// When, the last time.
+    /// Time of the last renewal.
     pub renewed: Option<WallTime>,
-    /// The certificate with which it certifies nodes of its cluster, and its end.
+    /// Serial number and expiry of the certificate with which it certifies nodes of its cluster.
     pub issuer: Option<(Serial, WallTime)>,
 }
 
-/// Keeps the list of authorities and revocations, and its consequences.
+/// Keeps the list of authorities and revocations up to date, persists it and enforces it.
 #[derive(Debug)]
 pub struct TrustKeeper {
     path: PathBuf,
-    /// Version on disk, and version whose revocations have been acted on.
+    /// The version on disk, and the version whose revocations have been enforced.
     done: Mutex<(u64, u64)>,
 }
 
 impl TrustKeeper {
-    /// Keeps the list at `path`, where what is trusted now has been read from.
+    /// Creates an updater for the list at `path`, from which `version` was loaded.
     #[must_use]
     pub fn new(path: &Path, version: u64) -> Self {
         Self { path: path.to_owned(), done: Mutex::new((version, 0)) }
     }
 
-    /// To be called every second or so. Cheap where nothing has changed.
+    /// Fetches and enforces newer lists. Call about once a second; cheap if nothing has changed.
     ///
     /// # Errors
-    /// The list could not be written down; it counts all the same.
+    /// If the list could not be persisted. It is in effect all the same.
     pub async fn tick(&self, member: &Arc<Member>, state: IdentityState) -> Result<(), String> {
         for peer in behind(member) {
             self.fetch(member, &peer).await;
@@ -58,7 +58,7 @@ impl TrustKeeper {
         kept
     }
 
-    /// Asks a peer that goes by a newer list.
+    /// Fetches the trust list from a peer that has a newer one.
     async fn fetch(&self, member: &Member, peer: &PeerConnection) {
         let answer = match inspect(peer, &InspectRequest::Trust).await {
             Ok(answer) => answer,
@@ -82,7 +82,7 @@ impl TrustKeeper {
         }
     }
 
-    /// Writes a new list down, tells of it, and closes what is not to be trusted any more.
+    /// Persists a new list, emits an event for it, and closes the connections of revoked peers.
     fn act(&self, member: &Member) -> Result<(), TrustStoreError> {
         let trust = member.commons.transport.trust();
         let version = trust.version();
@@ -108,7 +108,7 @@ impl TrustKeeper {
             }
             self.done.lock().unwrap_or_else(PoisonError::into_inner).1 = version;
         }
-        // Each time, because one may have come in by the former list a moment ago.
+        // Check on every tick: a connection may just have been admitted under the previous list.
         for linked in member.commons.links().values() {
             if let Some(revoked) = trust.revoked(linked.connection.chain()) {
                 linked.connection.refuse(RefusalReason::Revoked, &format!("{revoked} was revoked"));
@@ -122,8 +122,8 @@ impl TrustKeeper {
     }
 }
 
-/// Connected members that say they go by a newer list than we do: a few, and not always the same, so that one that
-/// claims what it has not keeps nobody from hearing the others.
+/// Returns a few connected peers that claim to have a newer trust list. They are picked at random, so that
+/// one false claim cannot block fetching from the others.
 fn behind(member: &Member) -> Vec<Arc<PeerConnection>> {
     let ours = member.commons.transport.trust().version();
     let links = member.commons.links();

@@ -1,4 +1,5 @@
-//! A member of the fleet: endpoint, sessions, post, commons, evidence, readiness.
+//! A member of the fleet: its endpoint, sessions, router, shared state, event and decision logs, and
+//! readiness.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,85 +26,86 @@ use crate::netma::NetworkEye;
 use crate::supervision::{Event, EventKind};
 use crate::swm::post::Post;
 
-/// Longest control message: a report of a full node.
+/// Maximum size of a control message; the largest is the report of a full node.
 const SESSION_MESSAGE_MAX: usize = 1 << 20;
 
-/// How to become a member.
+/// Configuration of a member.
 #[derive(Debug, Clone)]
 pub struct MemberConfig {
-    /// Name, for people.
+    /// Display name.
     pub name: String,
-    /// Folder of everything that is kept.
+    /// Folder for all persistent state.
     pub state: PathBuf,
     /// UDP address.
     pub listen: SocketAddr,
-    /// Whether members of other clusters cannot dial it.
+    /// True if members of other clusters cannot dial this one.
     pub dial_out_only: bool,
-    /// When its present life began: later than any earlier one, whatever the wall clock says.
+    /// Start of the member's current life. Always later than any earlier life, even if the wall clock went
+    /// back.
     pub began: WallTime,
-    /// What must hold before the process is ready, and why it does not yet.
+    /// Readiness conditions, each with the reason why it is not met at the start.
     pub conditions: Vec<(&'static str, &'static str)>,
-    /// Whether faults may be injected.
+    /// True if faults may be injected.
     pub faults: bool,
-    /// Whom it trusts.
+    /// The trusted authorities and the revocations.
     pub trust: Trust,
-    /// Gives others fresh certificates, if it may.
+    /// Renews other members' certificates, if this member may do so.
     pub renew: Option<Arc<dyn RenewHandler>>,
 }
 
-/// Why a process could not take its place.
+/// Failure to start a member.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    /// The endpoint.
+    /// The endpoint could not be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
-    /// The sessions.
+    /// The actor sessions could not be started.
     #[error(transparent)]
     Sessions(#[from] StartError),
-    /// The state folder.
+    /// The state folder is not usable.
     #[error("state folder {path}: {source}")]
     State {
         /// The folder.
         path: PathBuf,
-        /// What the system said.
+        /// The system's error.
         source: std::io::Error,
     },
 }
 
-/// See the module.
+/// The state and services that every hub and agent process has.
 pub struct Member {
     /// Its name.
     pub name: String,
-    /// What its actors share.
+    /// The state that its actors share.
     pub commons: Arc<Commons>,
-    /// What happened.
+    /// The log of events.
     pub events: EventLog,
-    /// What was decided.
+    /// The log of placement decisions.
     pub decisions: DecisionLog,
-    /// Replicas that it sees run twice.
+    /// Replicas that this member has seen running twice.
     pub doubles: crate::acm::doubles::Doubles,
     /// Its actors.
     pub actors: Introspection,
-    /// Whether it is ready.
+    /// The process's readiness conditions.
     pub readiness: Readiness,
-    /// What it sees of the network.
+    /// Its measurements of the network.
     pub network: Arc<NetworkEye>,
-    /// Folder of everything that is kept.
+    /// Folder for all persistent state.
     pub state: PathBuf,
     /// Hubs it dials, if it dials any.
     pub hubs: OnceLock<Vec<SocketAddr>>,
-    /// Whether members of other clusters cannot dial it.
+    /// True if members of other clusters cannot dial this one.
     pub dial_out_only: bool,
     fact: Mutex<MemberFact>,
     names: Mutex<BTreeMap<AppUid, AppName>>,
 }
 
-/// Names of applications remembered, for events.
+/// Maximum number of application names cached for events.
 const NAMES_MAX: usize = 20_000;
 
 impl Member {
-    /// Takes its place: binds the endpoint and starts sessions. No actor runs yet. Boxed, so that all this is compiled
-    /// here and not in every crate that has members.
+    /// Binds the endpoint and starts the sessions; no actor runs yet. The future is boxed so that this code
+    /// is compiled here and not in every crate that starts a member.
     ///
     /// # Errors
     /// [`MemberError`]; nothing runs then.
@@ -186,7 +188,7 @@ impl Member {
             fact: Mutex::new(fact),
             names: Mutex::default(),
         };
-        // Whoever hears of this member hears first by which key it speaks.
+        // Publish the certificate first, so that peers learn this member's key before any other fact.
         super::identity::publish(&member, super::IdentityState::default());
         if member.dial_out_only {
             member.commons.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
@@ -203,7 +205,7 @@ impl Member {
         }
     }
 
-    /// A replica as people call it: `app/service-0`.
+    /// Returns the display name of a replica: `app/service-0`.
     #[must_use]
     pub fn replica_name(&self, replica: &ReplicaId) -> String {
         let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
@@ -213,7 +215,7 @@ impl Member {
         }
     }
 
-    /// Changes what this member says of itself, and spreads it.
+    /// Changes this member's own `MemberFact` and publishes it.
     pub fn update(&self, change: impl FnOnce(&mut MemberFact)) {
         let (fact, waited_for) = {
             let mut fact = self.fact.lock().unwrap_or_else(PoisonError::into_inner);
@@ -227,13 +229,13 @@ impl Member {
         }
     }
 
-    /// Spreads whether this member is ready.
+    /// Publishes the readiness of this member.
     pub fn spread_readiness(&self) {
         let reasons = self.readiness.reasons();
         self.update(|fact| fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; ")));
     }
 
-    /// Makes an event of a later process with this identity, and ends this one's readiness for good.
+    /// Emits an event that a later process has this identity, and makes this process permanently unready.
     pub fn note_superseded(&self, object_kind: &'static str, effect: &str) {
         let message = format!(
             "a later process has its identity, as after a copy of its disk: {effect}. If this is the one to stay, stop the \
@@ -244,13 +246,13 @@ impl Member {
         self.events.tell(Note { kind, reason, object_kind, object, message });
     }
 
-    /// What this member says of itself.
+    /// Returns this member's own `MemberFact`.
     #[must_use]
     pub fn fact(&self) -> MemberFact {
         self.fact.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Its actors, for people.
+    /// Returns the API views of this member's actors.
     #[must_use]
     pub fn actor_views(&self) -> Vec<ActorView> {
         self.actors
@@ -277,7 +279,7 @@ impl Member {
             .collect()
     }
 
-    /// Says good-bye and waits until that is sent.
+    /// Closes all connections with a shutdown notice, and waits until that is sent.
     pub async fn leave(&self) {
         self.commons.sessions.stop().await;
         self.commons.transport.close_all(CloseReason::Shutdown).await;
@@ -423,7 +425,7 @@ impl Member {
     }
 }
 
-/// A member that is who it says has sent what is not its to send.
+/// Returns the event for an authenticated member that sent a message it is not allowed to send.
 fn message_refused(from: &Identity, what: &str) -> Note {
     Note {
         kind: EventType::Warning,
@@ -434,11 +436,12 @@ fn message_refused(from: &Identity, what: &str) -> Note {
     }
 }
 
-/// Every refusal is logged once, with its reason, and becomes an event.
+/// Logs each refused connection once, with its reason, and emits an event for it.
 async fn note_refusals(mut refused: mpsc::Receiver<Refusal>, events: EventLog) {
     while let Some(refusal) = refused.recv().await {
         if refusal.reason == RefusalReason::EndedByPeer {
-            // The other side refused us, and says so itself; mostly one of two connections made at once.
+            // The peer refused the connection and reports that itself. Usually it was one of two simultaneous
+            // connections.
             tracing::debug!(%refusal, "connection ended by its other side");
             continue;
         }
@@ -472,7 +475,7 @@ async fn note_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, even
     }
 }
 
-/// Turns what supervisors do into events, and into readiness.
+/// Turns supervision events into member events and readiness updates.
 pub async fn note_supervision(mut supervision: mpsc::Receiver<Event>, member: Arc<Member>) {
     while let Some(Event { child, kind }) = supervision.recv().await {
         let note = |kind, reason, message| Note {

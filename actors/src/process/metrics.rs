@@ -8,7 +8,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
-/// What a metric is.
+/// The type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricKind {
     /// Goes up and down.
@@ -22,15 +22,15 @@ pub enum MetricKind {
 pub struct Metric {
     /// Name, without the prefix `codeco_`.
     pub name: &'static str,
-    /// What it says, with its unit.
+    /// Help text, including the unit.
     pub help: &'static str,
-    /// What it is.
+    /// The type of the metric.
     pub kind: MetricKind,
-    /// Labels and value of each sample. One without labels is the only one.
+    /// Labels and value of each sample. A sample without labels must be the only one.
     pub samples: Vec<(Vec<(&'static str, String)>, f64)>,
 }
 
-/// Gives the metrics at the moment of asking.
+/// Collects the current metrics when called.
 pub type Samples = std::sync::Arc<dyn Fn() -> Vec<Metric> + Send + Sync>;
 
 struct Source(Samples);
@@ -79,8 +79,8 @@ pub fn render(samples: &Samples) -> String {
     text
 }
 
-/// From OpenMetrics to the older text format, which `promtool check metrics` and many a script read: there the name of a
-/// counter has its suffix everywhere.
+/// Converts OpenMetrics to the older text format, which `promtool check metrics` and many scripts read. In
+/// that format a counter's name has the `_total` suffix in comment lines too.
 pub(super) fn classic(text: &str) -> String {
     let is_counter = |name: &str| text.contains(&format!("# TYPE {name} counter\n"));
     let mut classic = String::with_capacity(text.len());

@@ -1,4 +1,5 @@
-//! What every process of the fleet has in common: its place in the fabric, evidence, health, faults, an orderly end.
+//! Code common to every process of the fleet: startup, configuration, health, metrics, faults and clean
+//! shutdown.
 
 mod config;
 mod daemon;

@@ -1,4 +1,4 @@
-//! An actor that does one thing again and again: the shell of components that only look and tell.
+//! An actor that runs one task repeatedly: the shell of components that only poll and publish.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use tokio::sync::watch;
 use crate::mailbox::Tracked;
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 
-/// What it takes.
+/// Messages of a periodic actor.
 #[derive(Debug)]
 pub enum PeriodicMessage {
-    /// Do it.
+    /// Runs the task once.
     Tick,
-    /// Fail, to see what happens.
+    /// Panics, to test supervision.
     Panic,
 }
 
-/// What is done.
+/// The task to run.
 type Work = Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 struct Periodic {
@@ -48,16 +48,17 @@ impl Actor for Periodic {
     }
 }
 
-/// How often work is done that follows something.
+/// Bounds on the interval between runs of a task that is triggered by changes.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    /// Between two times at least.
+    /// Minimum interval between runs.
     pub least: Duration,
-    /// Between two times at most, if nothing changes.
+    /// Longest wait for a change before the task runs anyway.
     pub most: Duration,
 }
 
-/// An actor that does `work` at its start, soon after one of `follows` has changed, and now and then if none does.
+/// Returns an actor that runs `work` at its start, soon after any of `follows` changes, and periodically
+/// otherwise.
 pub fn following_child<F>(
     name: &str,
     policy: Policy,
@@ -84,7 +85,7 @@ where
     repeat(name, policy, period, Arc::new(work))
 }
 
-// Not generic, so that actor and timers are compiled here and not once more for every kind of work.
+// Not generic, so that the actor and its timers are compiled once here instead of for every kind of task.
 
 fn follow(
     name: &str,
@@ -100,11 +101,11 @@ fn follow(
             for follow in &mut follows {
                 follow.mark_unchanged();
             }
-            // An actor that is still busy, or being restarted, is asked again next time.
+            // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
             let _ = ticked.try_send(PeriodicMessage::Tick);
             tokio::time::sleep(pace.least).await;
             let changes = follows.iter_mut().map(|follow| Box::pin(follow.changed()));
-            // Those who change them live as long as the process.
+            // The watch senders live as long as the process, so only a change or the timeout ends the wait.
             let _ = tokio::time::timeout(pace.most, futures::future::select_all(changes)).await;
         }
     });
@@ -124,7 +125,7 @@ fn repeat(
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
-            // An actor that is still busy, or being restarted, is asked again next time.
+            // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
             let _ = ticked.try_send(PeriodicMessage::Tick);
         }
     });

@@ -1,21 +1,21 @@
-//! How members observe each other, as people choose it.
+//! The failure detection profiles that users can choose from.
 
 use codeco_membership::RingConfig;
 use serde::{Deserialize, Serialize};
 
-/// The two ways.
+/// Trade-off between detection speed and traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MembershipProfile {
-    /// A loss is noticed fast.
+    /// Detect failures quickly.
     #[default]
     Lan,
-    /// Few bytes, for links that are paid by what crosses them.
+    /// Use little traffic, for links that are billed by volume.
     Metered,
 }
 
 impl MembershipProfile {
-    /// Its times and sizes.
+    /// Returns the timings and sizes of this profile.
     #[must_use]
     pub fn config(self) -> RingConfig {
         match self {

@@ -1,11 +1,11 @@
-//! Whether a process is ready, and what keeps it from being.
+//! Readiness of a process, and the reasons why it is not ready.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::mailbox::Introspection;
 
-/// What must hold for readiness. Cheap to clone.
+/// The readiness conditions of a process. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Readiness {
     open: Arc<Mutex<BTreeMap<&'static str, String>>>,
@@ -20,17 +20,17 @@ impl Readiness {
         Self { open: Arc::new(Mutex::new(open)), actors }
     }
 
-    /// A condition is met.
+    /// Marks a condition as met.
     pub fn met(&self, condition: &'static str) {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(condition);
     }
 
-    /// A condition is not met.
+    /// Marks a condition as not met.
     pub fn unmet(&self, condition: &'static str, why: &str) {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(condition, why.to_owned());
     }
 
-    /// What keeps the process from being ready; empty if it is.
+    /// Returns the reasons why the process is not ready; empty if it is ready.
     #[must_use]
     pub fn reasons(&self) -> Vec<String> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,5 @@
-//! What this member reaches through relays, and what it does not reach for want of one: for `explain` and `doctor`.
+//! A summary for `explain` and `doctor` of the peers reached through relays, and of those unreachable for
+//! lack of a relay.
 
 use std::collections::BTreeSet;
 
@@ -8,24 +9,24 @@ use codeco_protocol::ids::ClusterName;
 use super::Member;
 use crate::netma::name_of;
 
-/// Names in one sentence at most.
+/// Maximum number of names in one message.
 const NAMES_MAX: usize = 8;
 
-/// How a member stands with those it cannot dial.
+/// A snapshot of a member's use of relays.
 #[derive(Debug, Clone, Default)]
 pub struct Reach {
     own_cluster: Option<ClusterName>,
     dial_out_only: bool,
-    /// Connected members that relay for it.
+    /// Connected members that relay for this member.
     relays: Vec<String>,
-    /// Members connected through a relay, and that relay.
+    /// Members connected through a relay, each with its relay.
     relayed: Vec<(String, String)>,
     /// Other clusters of which a member is connected.
     others: BTreeSet<ClusterName>,
 }
 
 impl Reach {
-    /// At this moment.
+    /// Takes a snapshot of `member`'s connections.
     #[must_use]
     pub fn of(member: &Member) -> Self {
         let commons = &member.commons;
@@ -44,11 +45,11 @@ impl Reach {
         reach
     }
 
-    /// What is to be said of a member that can only dial out and has no relay.
+    /// Returns a warning if the member can only dial out and has no relay to other clusters.
     #[must_use]
     pub fn alone(&self) -> Option<String> {
         let own = self.own_cluster.as_ref()?;
-        // The lead of its own cluster may relay within it, and knows no more of others.
+        // The lead of the own cluster relays only within it, and reaches no more clusters than this member.
         let within = format!("{own}/");
         if !self.dial_out_only || self.relays.iter().any(|relay| !relay.starts_with(&within)) {
             return None;
@@ -68,7 +69,7 @@ impl Reach {
         ))
     }
 
-    /// The same as a check-up; `None` where nothing is relayed and nothing needs to be.
+    /// Returns the status as a health check; `None` if no connection is relayed and none needs to be.
     #[must_use]
     pub fn check(&self) -> Option<CheckView> {
         if !self.dial_out_only && self.relayed.is_empty() {

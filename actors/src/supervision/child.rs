@@ -1,4 +1,4 @@
-//! What a supervisor has to know to start a child, over and over.
+//! The specification from which a supervisor starts and restarts a child.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::restart::Policy;
 use super::slot::{ChildRef, ChildSlot};
 use crate::mailbox::{ActorEntry, Introspection, Tracked, TrackedRef};
 
-/// Why a child could not be started. Text only: it is for the list of actors and for events.
+/// Failure to start a child. Only text, because it is only shown in the list of actors and in events.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct StartError(pub String);
@@ -23,10 +23,10 @@ impl From<ractor::SpawnErr> for StartError {
     }
 }
 
-/// What a factory is given.
+/// The arguments of a child's factory.
 #[derive(Debug, Clone)]
 pub struct ChildContext {
-    /// To be linked to: start the child with `spawn_linked` and this.
+    /// The supervisor, to be passed to `spawn_linked` when starting the child.
     pub supervisor: ActorCell,
     /// The child's entry in the list of actors: counters, state, path.
     pub entry: Arc<ActorEntry>,
@@ -36,7 +36,7 @@ pub struct ChildContext {
 
 type Factory = dyn Fn(ChildContext) -> BoxFuture<'static, Result<ActorCell, StartError>> + Send + Sync;
 
-/// One child: its name, how to start it, when to restart it, how long it may take to start and to stop.
+/// One child: its name, factory, restart policy, and timeouts for starting and stopping.
 #[derive(Clone)]
 pub struct ChildSpec {
     pub(super) name: String,
@@ -69,8 +69,8 @@ impl ChildSpec {
         }
     }
 
-    /// A child that takes [`Tracked`] messages, at most `mailbox_limit` waiting, and the reference that follows it
-    /// through its restarts. `make` gives a fresh actor and its arguments for each incarnation.
+    /// Returns a child whose mailbox holds at most `mailbox_limit` [`Tracked`] messages, and a reference that
+    /// follows it across restarts. `make` creates the actor and its arguments for each start.
     pub fn tracked<A, M, F>(name: &str, policy: Policy, mailbox_limit: u64, make: F) -> (Self, ChildRef<M>)
     where
         A: Actor<Msg = Tracked<M>>,
@@ -92,7 +92,7 @@ impl ChildSpec {
         (spec, child_ref)
     }
 
-    /// Sets how long one start may take before it counts as failed.
+    /// Sets the time that one start may take before it counts as failed.
     #[must_use]
     pub fn start_timeout(mut self, timeout: Duration) -> Self {
         self.start_timeout = timeout;

@@ -1,13 +1,15 @@
-//! When to restart which child: the pure core of a supervisor.
+//! Restart decisions: the pure core of a supervisor.
 //!
 //! The three strategies are those of Erlang's supervisors. The shell feeds [`Input`]s and carries out the
 //! [`Action`]s in order; each [`Action::Start`] must be answered with [`Input::Started`] or [`Input::Failed`]
 //! before the next one is issued, so that children always start one at a time and in the order they are listed.
 //!
-//! A child that fails more than [`Intensity::restarts_max`] times within [`Intensity::window`] is given up. Under
-//! [`Strategy::OneForAll`] and [`Strategy::RestForOne`] the children that would have restarted with it are given
-//! up too, because they cannot run without it; all others stay up. Whatever made it fail may be over some day, such as a
-//! full disk, and nobody may be there to restart the process: so it is tried again now and then ([`Policy::again`]).
+//! A child that fails more than [`Intensity::restarts_max`] times within [`Intensity::window`] is given up.
+//! Under [`Strategy::OneForAll`] and [`Strategy::RestForOne`] the children that would have restarted with it
+//! are given up too, because they cannot run without it; all others stay up.
+//!
+//! The cause of the failure, such as a full disk, may go away, and there may be no operator to restart the
+//! process. So a child that was given up is retried periodically ([`Policy::again`]).
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -15,7 +17,7 @@ use std::collections::VecDeque;
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Which children restart when one fails.
+/// Selects the children that restart when one fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Strategy {
     /// Only the one that failed.
@@ -26,7 +28,7 @@ pub enum Strategy {
     RestForOne,
 }
 
-/// Whether a child that ends without failing is started again.
+/// Selects the kinds of exit that cause a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestartOn {
     /// Any end is a failure: the child is meant to run as long as its supervisor.
@@ -35,7 +37,7 @@ pub enum RestartOn {
     Failure,
 }
 
-/// How many failures are borne before a child is given up.
+/// The number of failures tolerated before a child is given up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Intensity {
     /// Restarts allowed within the window.
@@ -44,32 +46,34 @@ pub struct Intensity {
     pub window: Micros,
 }
 
-/// How long to wait before a restart: `first`, doubled per failure within the intensity window, at most `max`.
+/// The wait before a restart: `first`, doubled per failure within the intensity window, at most `max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backoff {
     /// Wait before the first restart.
     pub first: Micros,
     /// Longest wait, before jitter.
     pub max: Micros,
-    /// Up to this share of the wait is added at random, in percent, so that many children do not return at once.
+    /// Maximum random addition to the wait, in percent, so that many children do not restart at once.
     pub jitter_percent: u32,
 }
 
 /// Rules for one child.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
-    /// What counts as a failure.
+    /// The kinds of exit that count as failures.
     pub restart_on: RestartOn,
-    /// When to give up.
+    /// The limit at which the child is given up.
     pub intensity: Intensity,
-    /// How long to wait.
+    /// The wait before a restart.
     pub backoff: Backoff,
-    /// After which time a child that was given up is tried again. One that fails again within the window is given up at once.
+    /// Delay before a child that was given up is retried. If it fails again within the window, it is given up
+    /// at once.
     pub again: Micros,
 }
 
 impl Default for Policy {
-    /// Five restarts in a minute, 50 ms to 5 s apart, a quarter of jitter, whatever way the child ended; then one every half a minute.
+    /// Restarts on any exit, up to five times a minute, 50 ms to 5 s apart with 25 % jitter; then retries
+    /// every 30 s.
     fn default() -> Self {
         Self {
             restart_on: RestartOn::AnyExit,
@@ -84,7 +88,7 @@ impl Default for Policy {
     }
 }
 
-/// A child by its place in the supervisor's list.
+/// The position of a child in the supervisor's list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChildIndex(pub usize);
 
@@ -92,22 +96,22 @@ pub struct ChildIndex(pub usize);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What happened.
+/// An input of the core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Input {
     /// The supervisor began: start every child.
     Begin,
-    /// The child asked for by [`Action::Start`] runs.
+    /// The child of the last [`Action::Start`] is running.
     Started(ChildIndex),
     /// A child panicked, returned an error or could not be started.
     Failed(ChildIndex),
-    /// A child ended without an error, unasked.
+    /// A child ended on its own, without an error.
     Finished(ChildIndex),
     /// The wait of [`Action::RestartAfter`] or [`Action::GiveUp`] is over.
     RestartDue(Ticket),
 }
 
-/// What the shell has to do, in order.
+/// An action for the shell; actions must be carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Start this child and report [`Input::Started`] or [`Input::Failed`].
@@ -116,16 +120,17 @@ pub enum Action {
     Stop(ChildIndex),
     /// Report [`Input::RestartDue`] after the wait. The children will then be started in this order.
     RestartAfter {
-        /// To be handed back.
+        /// The ticket to pass back.
         ticket: Ticket,
-        /// Who will be restarted.
+        /// The children that will be restarted.
         children: Vec<ChildIndex>,
         /// The wait.
         after: Micros,
     },
-    /// These are down. Report [`Input::RestartDue`] after the wait; the first child is the one that failed.
+    /// These children are given up. Report [`Input::RestartDue`] after the wait. The first child is the one
+    /// that failed.
     GiveUp {
-        /// To be handed back.
+        /// The ticket to pass back.
         ticket: Ticket,
         /// The child that failed and those that cannot run without it.
         children: Vec<ChildIndex>,
@@ -154,7 +159,7 @@ struct Child {
     state: ChildState,
     /// Times of the failures within the window, oldest first; hardly longer than `restarts_max + 1`.
     failures: VecDeque<BootTime>,
-    /// It was given up, and a failure before this time shows that nothing has changed.
+    /// End of the trial period after a retry: a failure before then gives the child up again at once.
     on_trial: BootTime,
 }
 
@@ -185,14 +190,14 @@ impl RestartCore {
         }
     }
 
-    /// Whether the child is given up.
+    /// Returns `true` if the child is given up.
     #[must_use]
     pub fn is_given_up(&self, child: ChildIndex) -> bool {
         self.children.get(child.0).is_some_and(|c| matches!(c.state, ChildState::GivenUp(_)))
     }
 
-    /// Takes one input and says what to do. Inputs that no longer apply (an outdated ticket, the end of a child
-    /// that is not up) yield nothing.
+    /// Handles one input and returns the actions. Inputs that no longer apply (an outdated ticket, the end of
+    /// a child that is not up) yield none.
     #[must_use]
     pub fn handle(&mut self, now: BootTime, input: Input) -> Vec<Action> {
         match input {
@@ -205,7 +210,7 @@ impl RestartCore {
     }
 
     fn queue_waiting(&mut self, now: BootTime, ticket: Ticket) -> Vec<Action> {
-        // Of those before it, whose turn it is comes first.
+        // Under `RestForOne`, a given-up child waits for the ticket of an earlier child that is still down.
         let mut down_before = None;
         for child in &mut self.children {
             match (child.state, down_before) {
@@ -273,7 +278,8 @@ impl RestartCore {
         actions
     }
 
-    /// The children that restart with this one, in order, without those that rest or were given up.
+    /// Returns the children that restart with this one, in order, except those that have finished or were
+    /// given up.
     fn group_of(&self, index: ChildIndex) -> Vec<ChildIndex> {
         let range = match self.strategy {
             Strategy::OneForOne => index.0..index.0 + 1,
@@ -317,7 +323,7 @@ fn is_up(state: ChildState) -> bool {
 }
 
 impl Child {
-    /// Remembers a failure and returns how many lie within the window.
+    /// Records a failure and returns the number of failures within the window.
     fn note_failure(&mut self, now: BootTime) -> u32 {
         let window = self.policy.intensity.window;
         while self.failures.front().is_some_and(|first| now.since(*first) > window) {

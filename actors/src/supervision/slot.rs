@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::mailbox::{CallError, SendError, TrackedRef};
 
-/// The end that is told of each new incarnation.
+/// The writing end of a `ChildRef`, filled with each new instance of the child.
 #[derive(Debug)]
 pub struct ChildSlot<M> {
     path: String,
@@ -15,13 +15,13 @@ pub struct ChildSlot<M> {
 }
 
 impl<M: Send + 'static> ChildSlot<M> {
-    /// An empty slot; `name` is how errors call the child.
+    /// Creates an empty slot; `name` identifies the child in errors.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self { path: name.to_owned(), current: watch::Sender::new(None) }
     }
 
-    /// Everybody reaches this incarnation from now on.
+    /// Points all references at this new instance.
     pub fn fill(&self, current: TrackedRef<M>) {
         self.current.send_replace(Some(current));
     }
@@ -33,10 +33,10 @@ impl<M: Send + 'static> ChildSlot<M> {
     }
 }
 
-/// Reaches the current incarnation of a child.
+/// A reference to the current instance of a child.
 ///
-/// Between incarnations messages are refused, not kept: senders decide whether to wait
-/// ([`ChildRef::running`]), to retry or to drop.
+/// While the child is restarting, messages are refused, not queued: senders decide whether to wait
+/// ([`ChildRef::running`]), retry or drop.
 #[derive(Debug)]
 pub struct ChildRef<M> {
     path: String,
@@ -50,20 +50,20 @@ impl<M> Clone for ChildRef<M> {
 }
 
 impl<M: Send + 'static> ChildRef<M> {
-    /// The incarnation started last, if there was any; it may have ended since.
+    /// Returns the most recently started instance, if any. It may have ended since.
     #[must_use]
     pub fn current(&self) -> Option<TrackedRef<M>> {
         self.current.borrow().clone()
     }
 
-    /// Waits until an incarnation runs. `None` if the supervisor is gone and there will be no other.
+    /// Waits until an instance is running. Returns `None` if the supervisor is gone, so that none will start.
     pub async fn running(&self) -> Option<TrackedRef<M>> {
         let mut current = self.current.clone();
         let running = |current: &Option<TrackedRef<M>>| current.as_ref().is_some_and(is_running);
         current.wait_for(running).await.ok().and_then(|current| current.clone())
     }
 
-    /// As [`TrackedRef::send`], to the current incarnation.
+    /// Like [`TrackedRef::send`], to the current instance.
     ///
     /// # Errors
     /// [`SendError::NotRunning`] with the message.
@@ -74,7 +74,7 @@ impl<M: Send + 'static> ChildRef<M> {
         }
     }
 
-    /// As [`TrackedRef::try_send`], to the current incarnation.
+    /// Like [`TrackedRef::try_send`], to the current instance.
     ///
     /// # Errors
     /// [`SendError`] with the message.
@@ -85,7 +85,7 @@ impl<M: Send + 'static> ChildRef<M> {
         }
     }
 
-    /// As [`TrackedRef::call`], to the current incarnation.
+    /// Like [`TrackedRef::call`], to the current instance.
     ///
     /// # Errors
     /// [`CallError`].

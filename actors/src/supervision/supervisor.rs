@@ -1,4 +1,4 @@
-//! The actor that carries out what [`RestartCore`] decides.
+//! The supervisor actor, which carries out the decisions of [`RestartCore`].
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -15,61 +15,63 @@ use super::child::{ChildContext, ChildSpec, StartError};
 use super::restart::{Action, ChildIndex, Input, Policy, RestartCore, Strategy, Ticket};
 use crate::mailbox::{ActorEntry, ActorState, Introspection};
 
-/// How long a killed child is waited for: it ends at its next await point, or it blocks its thread for ever.
+/// Time to wait for a killed child. It either ends at its next await point or is blocking its thread forever.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What became of a child.
+/// The kind of a supervision event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EventKind {
-    /// It runs.
+    /// The child is running.
     Started,
-    /// It panicked, returned an error, ended unasked, or could not be started.
+    /// The child panicked, returned an error, ended unexpectedly, or could not be started.
     Failed {
-        /// Why, in the child's words.
+        /// The child's error message.
         reason: String,
     },
-    /// It will be started again.
+    /// The child will be restarted.
     Restarting {
-        /// After this wait.
+        /// Delay before the restart.
         after: Duration,
     },
-    /// It is down, and tried again now and then.
+    /// The child is given up, and will be retried periodically.
     GivenUp {
-        /// Why.
+        /// The reason for giving up.
         reason: String,
-        /// After this wait.
+        /// Delay before the next retry.
         again: Duration,
     },
-    /// It was stopped in order, or has done its work.
+    /// The child was stopped cleanly, or has finished its work.
     Stopped,
 }
 
-/// Something that happened to a child.
+/// A change in the state of a child.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     /// Path of the child from the root.
     pub child: String,
-    /// What happened.
+    /// The kind of change.
     pub kind: EventKind,
 }
 
 /// A supervisor and its children, as data: start it with [`Supervisor::start`] or make it a child of another.
 #[derive(Debug, Clone)]
 pub struct SupervisorSpec {
-    /// Name, one step of the path.
+    /// Name of the supervisor; one segment of an actor's path.
     pub name: String,
-    /// Who restarts with whom.
+    /// Selects the children that restart together.
     pub strategy: Strategy,
     /// The children, in the order in which they start.
     pub children: Vec<ChildSpec>,
-    /// Where events go. When nobody drains it, events are dropped and a warning is logged; states stay visible.
+    /// Channel for events. If it is full, events are dropped with a warning; the list of actors still shows
+    /// all states.
     pub events: mpsc::Sender<Event>,
     /// Seed of the jitter.
     pub seed: u64,
 }
 
 impl SupervisorSpec {
-    /// This supervisor as a child of another. Its time to stop is the sum of its children's, and one second.
+    /// Turns this supervisor into a child of another. Its stop timeout is the sum of its children's, plus one
+    /// second.
     #[must_use]
     pub fn into_child(self, policy: Policy) -> ChildSpec {
         let times = |time: fn(&ChildSpec) -> Duration| self.children.iter().map(time).sum::<Duration>();
@@ -117,10 +119,11 @@ impl SupervisorHandle {
 pub struct Supervisor;
 
 impl Supervisor {
-    /// Starts a root supervisor. Children start right after, one by one. Boxed, so that the actor is compiled here only.
+    /// Starts a root supervisor, which then starts its children one by one. Boxed so that the actor is
+    /// compiled only in this crate.
     ///
     /// # Errors
-    /// When ractor refuses to start the actor; nothing runs then.
+    /// If ractor refuses to start the actor; nothing runs then.
     pub fn start(
         spec: SupervisorSpec,
         list: &Introspection,
@@ -134,7 +137,7 @@ impl Supervisor {
     }
 }
 
-/// What a supervisor tells itself.
+/// Messages that a supervisor sends to itself.
 #[derive(Debug)]
 pub enum SupervisorMessage {
     /// Start the children.
@@ -149,7 +152,7 @@ impl ractor::Message for SupervisorMessage {}
 struct Running {
     spec: ChildSpec,
     entry: Arc<ActorEntry>,
-    /// The current incarnation; `None` while there is none or its end is our own doing.
+    /// The current instance; `None` if there is none, or if the supervisor itself is stopping it.
     cell: Option<ActorCell>,
     started_before: bool,
 }
@@ -221,7 +224,7 @@ impl Actor for Supervisor {
             }
             _ => return Ok(()),
         };
-        // Ends of incarnations that we stopped ourselves, or that have a successor already, are no news.
+        // Ignore the end of an instance that the supervisor stopped itself, or that was already replaced.
         let Some(child) = state.child_running_as(cell.get_id()) else { return Ok(()) };
         state.children[child.0].cell = None;
         if failed {
@@ -253,7 +256,7 @@ impl SupervisorState {
         self.children.iter().position(is_it).map(ChildIndex)
     }
 
-    /// Feeds the core and carries out what it says, until there is nothing left to do.
+    /// Feeds the core and carries out its actions until none are left.
     async fn run(&mut self, myself: &ActorRef<SupervisorMessage>, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
@@ -274,7 +277,7 @@ impl SupervisorState {
                     self.children[child.0].entry.set_state(ActorState::Restarting);
                     self.tell(child, EventKind::Restarting { after });
                 }
-                // Its end is of no interest: it fails only when the supervisor itself is gone.
+                // The timer's result is ignored: it fails only if the supervisor itself is gone.
                 drop(myself.send_after(after, move || SupervisorMessage::RestartDue(ticket)));
             }
             Action::GiveUp { ticket, children, failures, after } => {
@@ -319,7 +322,7 @@ impl SupervisorState {
     async fn stop_child(&mut self, index: ChildIndex) {
         let child = &mut self.children[index.0];
         let Some(cell) = child.cell.take() else {
-            // Given up stays visible: it is why something does not work.
+            // Keep the state `GivenUp` visible, because it explains why something does not work.
             if child.entry.state() != ActorState::GivenUp {
                 child.entry.set_state(ActorState::Stopped);
             }

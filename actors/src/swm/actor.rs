@@ -1,8 +1,9 @@
-//! The shell around a core: an actor that feeds it, keeps its journal, and carries out its outputs.
+//! The shell around a core: an actor that feeds the core, writes its journal and carries out its outputs.
 //!
-//! One shell for ledger, lead and home. For every message: run the core; write all journal records of its outputs and
-//! sync them; only then let anything leave. If the journal cannot be written the actor fails: its supervisor starts it
-//! again from what is on disk, and nothing that was not written has been promised.
+//! The ledger, the lead and the home share this shell. For every message it runs the core, writes and syncs
+//! the resulting journal records, and only then carries out the other outputs. If the journal cannot be
+//! written, the actor fails and its supervisor restarts it from disk. So no other member ever learns of state
+//! that was not persisted.
 //!
 //! At level `trace` the log has a line for each input and each output: see `trace.rs`.
 
@@ -25,58 +26,59 @@ use crate::journal::Journal;
 use crate::mailbox::{CallError, Tracked};
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 
-/// Software that writes the journals, noted in their headers.
+/// Name and version of this software, recorded in journal headers.
 pub const WRITER: &str = concat!("codeco ", env!("CARGO_PKG_VERSION"));
 
-/// What happens outside of the core.
+/// Side effects of a core, provided by the process that hosts it.
 pub trait Effects<C: Core>: Send + Sync + 'static {
     /// Carries out an output that is neither a record nor a message.
     fn carry_out(&self, output: C::Output);
-    /// Called after each message, once its records are on disk and before anything leaves: publishes what others may
-    /// see of the core.
+    /// Publishes the core's externally visible state. Called after each message, once its records are on disk
+    /// and before any output is carried out.
     fn observe(&self, core: &C);
 }
 
-/// A core restored from disk, and what it is told first.
+/// A core restored from disk, with its initial inputs and outputs.
 pub struct Started<C: Core> {
     /// The core.
     pub core: C,
     /// Its journal.
     pub journal: Journal<C::Record>,
-    /// Outputs of restoring it.
+    /// Outputs produced by the restore.
     pub outputs: Vec<C::Output>,
-    /// First inputs.
+    /// Inputs to feed to the core first.
     pub inputs: Vec<C::Input>,
 }
 
 /// Restores a core, at each start of its actor.
 pub type Restore<C> = Arc<dyn Fn() -> BoxFuture<'static, Result<Started<C>, String>> + Send + Sync>;
 
-/// A closure run inside the actor, with exclusive access to the core: queries, and commands of people.
+/// A closure that runs inside the actor with exclusive access to the core; used for queries and user
+/// commands.
 pub type Job<C> = Box<dyn FnOnce(&mut C, BootTime, &mut Vec<<C as Core>::Output>) -> Finish + Send>;
-/// What a job does after its records are on disk: answer whoever asked.
+/// The continuation of a job: answers the caller once the job's records are on disk.
 pub type Finish = Box<dyn FnOnce() + Send>;
 
-/// What the actor takes.
+/// A message to a core's actor.
 pub enum CoreMessage<C: Core> {
     /// An input.
     Input(C::Input),
-    /// Inputs that have come until their turn.
+    /// Inputs that accumulated while this message was in the mailbox.
     Gathered(Arc<Gathered<C>>),
-    /// Control messages of another member. Answers to it go into `reply` while it waits.
+    /// Control messages from another member. Answers to that member go to `reply`, if given.
     Deliver {
-        /// The sender, as its certificate says.
+        /// The sender, authenticated by its certificate.
         from: Identity,
         /// The messages, in order.
         messages: Vec<ControlMessage>,
-        /// Where the sender waits for answers.
+        /// The port on which the sender waits for answers.
         reply: Option<RpcReplyPort<Vec<ControlMessage>>>,
     },
-    /// A closure to run, and what the log calls it.
+    /// A closure to run, and its name for the log.
     Job(&'static str, Job<C>),
     /// A timer went off.
     Wake,
-    /// Fail, to see what happens.
+    /// Makes the actor panic, for fault injection.
     Panic,
 }
 
@@ -93,14 +95,14 @@ impl<C: Core> Debug for CoreMessage<C> {
     }
 }
 
-/// Inputs for a core that wait for their turn together: a core that is busy writes down what follows from them at once.
+/// Inputs that share one mailbox message, so that a busy core journals their results in one write.
 pub struct Gathered<C: Core>(Mutex<Option<Vec<C::Input>>>);
 
-/// Most of them.
+/// Maximum number of inputs in a batch.
 const GATHERED_MAX: usize = 1_024;
 
 impl<C: Core> Gathered<C> {
-    /// Adds one, unless their turn has come.
+    /// Adds an input, or gives it back if the batch is full or already consumed.
     fn add(&self, input: C::Input) -> Result<(), C::Input> {
         match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
             Some(inputs) if inputs.len() < GATHERED_MAX => {
@@ -116,7 +118,7 @@ impl<C: Core> Gathered<C> {
     }
 }
 
-/// Gathers inputs for a core.
+/// Collects a core's inputs into batches.
 pub struct Gatherer<C: Core>(Mutex<Weak<Gathered<C>>>);
 
 impl<C: Core> Default for Gatherer<C> {
@@ -126,10 +128,11 @@ impl<C: Core> Default for Gatherer<C> {
 }
 
 impl<C: Core> Gatherer<C> {
-    /// Adds an input to those that wait; if there are none, what is to be sent to the core for it.
+    /// Adds an input to the pending batch. If that starts a new batch, returns the message to send to the
+    /// core.
     pub fn add(&self, input: C::Input) -> Option<CoreMessage<C>> {
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Gone with the mailbox they were in, if the core has failed.
+        // If the core failed, the pending batch was dropped with its mailbox.
         let input = match waiting.upgrade() {
             Some(gathered) => gathered.add(input).err()?,
             None => input,
@@ -140,15 +143,15 @@ impl<C: Core> Gatherer<C> {
     }
 }
 
-/// The actor. See the module.
+/// The actor that runs a core.
 pub struct CoreActor<C: Core> {
     /// Restores the core.
     pub restore: Restore<C>,
-    /// Takes messages to other members.
+    /// Routes messages to other members.
     pub post: Arc<Post>,
-    /// Does the rest.
+    /// Carries out all other outputs.
     pub effects: Arc<dyn Effects<C>>,
-    /// When the ticker is to wake the actor, in microseconds of the boot clock.
+    /// Time at which the ticker wakes the actor, in microseconds of the boot clock.
     alarm: Arc<Alarm>,
 }
 
@@ -173,7 +176,7 @@ impl<C: Core> CoreState<C> {
 }
 
 impl<C: Core> CoreActor<C> {
-    /// Takes one message, and carries out what follows from it.
+    /// Feeds one message to the core and carries out the outputs.
     fn take(&self, state: &mut CoreState<C>, message: CoreMessage<C>) -> Result<(), ActorProcessingErr> {
         let now = boot_now();
         let mut outputs = Vec::new();
@@ -192,7 +195,7 @@ impl<C: Core> CoreActor<C> {
                 let asker = reply.as_ref().map(|_| from.id);
                 let answers = self.settle(state, now, outputs, asker)?;
                 if let Some(reply) = reply {
-                    // An asker that has stopped waiting asks again.
+                    // A caller that has timed out will retry.
                     let _ = reply.send(answers);
                 }
             }
@@ -211,7 +214,8 @@ impl<C: Core> CoreActor<C> {
         Ok(())
     }
 
-    /// Journals, then carries out `outputs`. Answers to `asker` are returned, all other messages posted.
+    /// Journals the records in `outputs`, then carries out the rest. Returns the messages for `asker` and
+    /// routes all others.
     fn settle(
         &self,
         state: &mut CoreState<C>,
@@ -229,7 +233,7 @@ impl<C: Core> CoreActor<C> {
             }
         }
         if !records.is_empty() {
-            // The worker's other tasks go on elsewhere while the disk syncs.
+            // Lets the worker's other tasks move to another thread while the disk syncs.
             tokio::task::block_in_place(|| {
                 state.journal.append(&records)?;
                 if state.journal.wants_compaction() {
@@ -286,12 +290,12 @@ impl<C: Core> Actor for CoreActor<C> {
     }
 }
 
-/// How long a job may wait in the mailbox and run.
+/// Time limit for a job, including its wait in the mailbox.
 pub const JOB_TIMEOUT: Duration = Duration::from_secs(5);
-/// Messages waiting for a core at most; what is more is refused, and its sender asks again.
+/// Capacity of a core's mailbox. Further messages are rejected, and their senders retry.
 const MAILBOX_MAX: u64 = 4_096;
 
-/// A core as a supervised child, and the reference that follows it through its restarts.
+/// Returns the child spec of a supervised core, and a reference that stays valid across its restarts.
 pub fn core_child<C: Core>(
     policy: Policy,
     restore: Restore<C>,
@@ -316,7 +320,7 @@ pub fn core_child<C: Core>(
     (spec, child)
 }
 
-/// Wakes the actor whenever its alarm goes off, for as long as it may be started again.
+/// Wakes the actor at each alarm, until the actor has stopped permanently.
 async fn tick<C: Core>(child: ChildRef<CoreMessage<C>>, alarm: Arc<Alarm>) {
     while let Some(running) = child.running().await {
         if !alarm.goes_off(Duration::from_millis(2), Duration::from_secs(1)).await {
@@ -328,10 +332,10 @@ async fn tick<C: Core>(child: ChildRef<CoreMessage<C>>, alarm: Arc<Alarm>) {
     }
 }
 
-/// Runs a closure inside the actor and waits for what it returns, which comes once its records are on disk.
+/// Runs a closure inside the actor and returns its result once its records are on disk.
 ///
 /// # Errors
-/// [`CallError`] if the actor does not run, is full, or does not answer in time.
+/// [`CallError`] if the actor is not running, its mailbox is full, or it does not answer in time.
 pub async fn ask<C: Core, T: Send + 'static>(
     child: &ChildRef<CoreMessage<C>>,
     question: impl FnOnce(&mut C, BootTime, &mut Vec<C::Output>) -> T + Send + 'static,
@@ -343,7 +347,7 @@ pub async fn ask<C: Core, T: Send + 'static>(
                 let job: Job<C> = Box::new(move |core, now, out| {
                     let answer = question(core, now, out);
                     Box::new(move || {
-                        // Whoever asked may have stopped waiting.
+                        // The caller may have stopped waiting.
                         let _ = reply.send(answer);
                     })
                 });
@@ -411,7 +415,7 @@ mod tests {
         fn observe(&self, _: &Ledger) {}
     }
 
-    /// A replica whose specification has a password wherever one can be.
+    /// A replica with a password in every field of its specification that can hold one.
     fn workload() -> Workload {
         let secret = || "hunter2".to_owned();
         let container = ContainerSpec {

@@ -1,7 +1,7 @@
-//! Scheduling and Workload Migration: who runs what, decided by message passing.
+//! Scheduling and Workload Migration: runs the placement cores and passes their messages.
 //!
-//! The decisions are made in the crate `codeco-placement`. [`actor`] is the one shell around all its cores, and [`post`] takes
-//! their messages to other members.
+//! The decisions are made in the crate `codeco-placement`. [`actor`] is the shell shared by all its cores,
+//! and [`post`] routes their messages to other members.
 
 pub mod actor;
 pub mod post;

@@ -1,8 +1,8 @@
-//! The post: takes control messages from a core of this process to a core of any member.
+//! Routes control messages from a core in this process to a core of any member.
 //!
-//! Messages to this very member are handed over directly. Others travel as remote calls over the member's actor
-//! session, whose answer brings back what the other side has to say at once. Everything here may fail silently: the
-//! cores repeat what is not answered.
+//! Messages to this member are delivered directly. Others travel as remote calls over the member's actor
+//! session, and the reply carries the peer's immediate answers. Delivery may fail silently: the cores resend
+//! unanswered messages.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,13 +22,13 @@ use codeco_session::Sessions;
 use super::actor::CoreMessage;
 use crate::supervision::ChildRef;
 
-/// How long a remote call may take.
+/// Timeout of a remote call.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// How long a core may take to answer a remote call; less than the caller waits.
+/// Time that a core has to answer a remote call; shorter than the caller's timeout.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(800);
-/// Letters under way at most; what is more is dropped, and sent again by the cores.
+/// Maximum number of batches in flight. Further ones are dropped, and the cores resend them.
 const IN_FLIGHT_MAX: u64 = 1_024;
-/// Encoded size at which a letter is cut, to stay below a session's limit.
+/// Encoded size at which a batch is split, to stay below the session's limit.
 const LETTER_BYTES: usize = 48 << 10;
 
 /// The cores of this process.
@@ -42,18 +42,18 @@ pub struct Cores {
     pub home: Option<ChildRef<CoreMessage<Home>>>,
 }
 
-/// What the post counted.
+/// The router's metrics.
 #[derive(Debug, Default)]
 pub struct PostCounters {
-    /// Letters delivered.
+    /// Batches delivered.
     pub delivered: AtomicU64,
-    /// Letters lost: no session, no answer, too many under way.
+    /// Batches lost: no session, no answer, or too many in flight.
     pub lost: AtomicU64,
     /// Messages refused because their sender may not send them.
     pub refused: AtomicU64,
 }
 
-/// Told of each refused message: its sender, and why.
+/// Callback for each refused message, given the sender and the reason.
 type Tell = dyn Fn(&Identity, &str) + Send + Sync;
 
 struct Teller(Box<Tell>);
@@ -64,7 +64,7 @@ impl std::fmt::Debug for Teller {
     }
 }
 
-/// See the module.
+/// Routes control messages between the cores of this process and other members.
 #[derive(Debug)]
 pub struct Post {
     own: Identity,
@@ -76,12 +76,12 @@ pub struct Post {
     superseded: AtomicBool,
     myself: Weak<Post>,
     on_refusal: OnceLock<Teller>,
-    /// What was counted.
+    /// Delivery metrics.
     pub counters: PostCounters,
 }
 
 impl Post {
-    /// A post without sessions or cores: both are added as they start.
+    /// Creates a router without sessions or cores; both are set once they have started.
     #[must_use]
     pub fn new(own: Identity) -> Arc<Self> {
         Arc::new_cyclic(|myself| Self {
@@ -98,7 +98,7 @@ impl Post {
         })
     }
 
-    /// Says which cores this process has. Once.
+    /// Sets the cores of this process. Must be called only once.
     pub fn set_cores(&self, cores: Cores) {
         let set = self.cores.set(cores);
         debug_assert!(set.is_ok(), "the cores of a process are set once");
@@ -110,24 +110,26 @@ impl Post {
         self.cores.get()?.home.clone()
     }
 
-    /// Says over which sessions to send. Once.
+    /// Sets the sessions to send over. Must be called only once.
     pub fn set_sessions(&self, sessions: Sessions) {
         let set = self.sessions.set(sessions);
         debug_assert!(set.is_ok(), "the sessions of a process are set once");
     }
 
-    /// Says which member leads this node's cluster: only its orders are passed to the ledger.
+    /// Sets the lead of this node's cluster. Only the lead's orders are passed to the ledger.
     pub fn set_lead(&self, lead: MemberId) {
         *self.lead.write().unwrap_or_else(PoisonError::into_inner) = Some(lead);
     }
 
-    /// Delivers no lease from now on, because a later process has this identity; `true` the first time. It is final: the
-    /// later one may give replicas away, and only a new start asks their homes.
+    /// Stops delivering lease grants, because a later process has the same identity. Returns `true` the first
+    /// time. This cannot be undone: the later process may give replicas away, and only a restart checks with
+    /// their homes.
     pub fn supersede(&self) -> bool {
         !self.superseded.swap(true, Ordering::Relaxed)
     }
 
-    /// Says who is told of refused messages: sender, and what was wrong. Once.
+    /// Sets the callback for refused messages, which gets the sender and the reason. Must be called only
+    /// once.
     pub fn on_refusal(&self, tell: impl Fn(&Identity, &str) + Send + Sync + 'static) {
         let set = self.on_refusal.set(Teller(Box::new(tell)));
         debug_assert!(set.is_ok(), "who is told is said once");
@@ -140,13 +142,13 @@ impl Post {
         }
     }
 
-    /// Notes a member that has connected, so that letters to its id find it.
+    /// Registers a connected member, so that messages addressed to its id can be routed.
     pub fn introduce(&self, identity: &Identity) {
         let mut directory = self.directory.write().unwrap_or_else(PoisonError::into_inner);
         directory.insert(identity.id, identity.clone());
     }
 
-    /// Sends, in pieces where there is much. Returns at once.
+    /// Sends messages in the background, in several batches if necessary.
     pub fn send(&self, to: MemberId, messages: Vec<ControlMessage>) {
         let Some(myself) = self.myself.upgrade() else { return };
         if to == self.own.id {
@@ -197,7 +199,7 @@ impl Post {
         }
     }
 
-    /// Takes a letter that came over the session of `from`, and returns the answer.
+    /// Handles a batch received over the session with `from`, and returns the encoded answers.
     pub async fn receive(&self, from: Identity, letter: Vec<u8>) -> Vec<u8> {
         let answers = match wire::decode::<ControlBatch>(&letter) {
             Ok(batch) => self.deliver(&from, batch.messages, true).await,
@@ -210,12 +212,12 @@ impl Post {
         if !recent.is_empty() {
             self.send(from.id, recent);
         }
-        // Answers past the size of a letter are left out; the cores ask again.
+        // Answers that do not fit in one batch are dropped; the cores ask again.
         let first = cut(answers).into_iter().next().unwrap_or_default();
         wire::encode(&ControlBatch { messages: first }).unwrap_or_default()
     }
 
-    /// Hands messages to the cores they are for. Waits for answers only where `answer` is set.
+    /// Delivers messages to the cores they are addressed to. Waits for answers only if `answer` is set.
     async fn deliver(
         &self,
         from: &Identity,
@@ -228,7 +230,8 @@ impl Post {
         for message in messages.into_iter().take(BATCH_MAX) {
             if !may_send(&self.own, lead, from, &message) {
                 let to = format!("{:?}", message.addressee()).to_lowercase();
-                // A new lead's first order to its own node may overtake the news of its election; it is repeated.
+                // A new lead's first order to its own node may arrive before `set_lead`; the order will be
+                // resent.
                 if from.id != self.own.id {
                     self.refuse(from, &format!("a message for the {to} that is not the sender's to send"));
                 }
@@ -269,13 +272,13 @@ async fn hand_over<C: Core>(
         let request = |reply| CoreMessage::Deliver { from, messages, reply: Some(reply) };
         core.call(request, ANSWER_TIMEOUT).await.unwrap_or_default()
     } else {
-        // A core that is full or being restarted loses the message, and is sent it again.
+        // If the core's mailbox is full or it is restarting, the message is lost and will be resent.
         let _ = core.try_send(CoreMessage::Deliver { from, messages, reply: None });
         Vec::new()
     }
 }
 
-/// Cuts messages into letters that fit a session.
+/// Splits messages into batches that fit the session's limit.
 fn cut(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>> {
     let mut letters = Vec::new();
     let mut letter: Vec<ControlMessage> = Vec::new();
@@ -311,7 +314,7 @@ mod tests {
 
     type Got = Arc<Mutex<Vec<(&'static str, Vec<ControlMessage>)>>>;
 
-    /// Stands in for a core, and notes what is delivered to it.
+    /// A fake core that records the messages delivered to it.
     struct Inbox<C>(Got, PhantomData<fn() -> C>);
 
     impl<C: Core> Actor for Inbox<C> {
@@ -358,7 +361,7 @@ mod tests {
         let spec =
             SupervisorSpec { name: "cores".into(), strategy: Strategy::OneForOne, children, events, seed: 1 };
         let tree = Supervisor::start(spec, &Introspection::default()).await.unwrap();
-        // Children start in their order, and this is the last.
+        // Children start in order, and the home is the last.
         home.running().await.unwrap();
 
         let term = Term::default();

@@ -1,34 +1,34 @@
-//! Inputs and outputs of each core, as lines of the log at level `trace`.
+//! Logs each core's inputs and outputs at level `trace`.
 //!
-//! They have a target of their own, `codeco::core`: `CODECO_LOG=info,codeco::core=trace` switches on these and nothing
-//! else. While they are off, a line costs a look at its switch, and nothing is formatted.
+//! The lines have their own target, `codeco::core`: `CODECO_LOG=info,codeco::core=trace` enables only these.
+//! While disabled, a line costs one filter check and nothing is formatted.
 
 use std::fmt::{self, Debug, Write as _};
 
 use codeco_protocol::units::BootTime;
 
-/// Name of these lines in the filter of the log.
+/// Log target of these lines.
 const TARGET: &str = "codeco::core";
-/// Longest text of one input or output, in bytes.
+/// Maximum length of one logged input or output, in bytes.
 const TEXT_BYTES_MAX: usize = 4_096;
 
-/// A core is about to be told `input`.
+/// Logs an input before the core handles it.
 pub(super) fn told(core: &'static str, now: BootTime, input: &dyn Debug) {
     tracing::trace!(target: TARGET, core, now = now.0, input = %Excerpt(input));
 }
 
-/// A core has answered `output`.
+/// Logs an output of a core.
 pub(super) fn answered(core: &'static str, now: BootTime, output: &dyn Debug) {
     tracing::trace!(target: TARGET, core, now = now.0, output = %Excerpt(output));
 }
 
-/// The first [`TEXT_BYTES_MAX`] bytes of what `Debug` says.
+/// Displays the first [`TEXT_BYTES_MAX`] bytes of a value's `Debug` output.
 struct Excerpt<'a>(&'a dyn Debug);
 
 impl fmt::Display for Excerpt<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut room = Room { left: TEXT_BYTES_MAX, f };
-        // An error of the log itself shows with what is written next.
+        // If the underlying writer failed, the next write reports the error.
         match write!(room, "{:?}", self.0) {
             Ok(()) => Ok(()),
             Err(fmt::Error) => f.write_str("… (cut)"),
@@ -36,7 +36,7 @@ impl fmt::Display for Excerpt<'_> {
     }
 }
 
-/// Takes text until it is full, then fails, which ends the formatting of the rest.
+/// A writer that fails once its limit is reached, which stops further formatting.
 struct Room<'a, 'b> {
     left: usize,
     f: &'a mut fmt::Formatter<'b>,

@@ -1,5 +1,5 @@
-//! Every intent of a manifest changes where copies go, in a way that `explain` and `plan` show: the cores themselves,
-//! from manifest to node.
+//! Tests that every intent of a manifest affects placement, visibly in `explain` and `plan`. They run the
+//! real cores, from manifest to node.
 #![allow(clippy::unwrap_used)]
 
 mod published;
@@ -191,9 +191,9 @@ fn selectors_of_cluster_and_node_are_hard_and_say_which_label_is_missing() {
 fn energy_limit_takes_out_nodes_that_draw_more_than_a_copys_part_and_says_the_numbers() {
     let power = |full| Node::default().with(|node| node.power = full);
     let mut stage = Stage::new();
-    // 25 and 100 W a core, and one nobody knows: the fleet has 500 W.
+    // The nodes draw 25 W per core, 100 W per core and an unknown amount; the fleet totals 500 W.
     stage.add(&[power(Some((10, 100))), power(Some((10, 400))), power(None)], |_| {});
-    // 5 % are 25 W for half a core: 50 W a core.
+    // 5 % of that is 25 W for half a core, or 50 W per core.
     stage.apply(&manifest("a", "appEnergyLimit: \"5\"\nplacement: {replicas: 2}", &[("s", "250m", "")]));
     assert_eq!(stage.places("a", "s"), ["c1/n1", "c1/n1"]);
     let reasons = filters(&stage, "s", DecidedBy::Node);
@@ -213,7 +213,7 @@ fn delay_of_an_assured_channel_is_a_filter_and_of_a_best_effort_one_a_part_of_th
         stage.add(&[Node::default().label("end", "a"), Node::default(), Node::default()], |_| {});
         stage.distance(id(1, 1), id(1, 2), Some(Micros::from_millis(30)));
         stage.distance(id(1, 1), id(1, 3), None);
-        // The node of the fixed end has no room for the other one.
+        // The node of the service `fixed` has no room for the other service.
         let spec = "placement: {services: {fixed: {nodeSelector: {end: a}}}}";
         let link = channel("free", class, "1M", "10ms");
         let text = manifest("a", spec, &[("fixed", "3", &link), ("free", "2", "")]);
@@ -240,7 +240,7 @@ fn delay_of_an_assured_channel_is_a_filter_and_of_a_best_effort_one_a_part_of_th
 fn bandwidth_of_assured_channels_is_reserved_on_links_and_never_more_than_there_is() {
     let mut stage = Stage::new();
     stage.add(&[Node::default().label("kind", "a"), Node::default().label("kind", "b")], |_| {});
-    // A pair cannot be on one node; each pair takes 40 of 100 Mbit/s at both ends.
+    // A pair does not fit on one node; each pair takes 40 of 100 Mbit/s at both ends.
     let pair = |name: &str| {
         let link = channel("back", "ASSURED", "40M", "1");
         manifest(name, "", &[("front", "10m", &link), ("back", "10m", "")]).replace(
@@ -376,7 +376,7 @@ fn service_bound_by_an_assured_channel_follows_into_another_cluster() {
             options.round_trip = Some(Micros::from_millis(60));
         });
     }
-    // The one that follows comes first by name.
+    // The service that has to follow sorts first by name.
     let text = |site: &str| {
         let spec = format!(
             "placement: {{partitionPolicy: fence, services: {{vehicle: {{clusterSelector: {{site: {site}}}}}}}}}"
@@ -394,7 +394,7 @@ fn service_bound_by_an_assured_channel_follows_into_another_cluster() {
     }
 }
 
-/// Its channel asks for no bandwidth, so that nothing but the delay has it leave.
+/// The channel asks for no bandwidth, so that only the delay limit makes the service move.
 #[test]
 fn service_bound_by_a_limit_of_delay_alone_follows_out_of_a_cluster_that_has_become_too_far() {
     for (delay, follows) in [("10ms", true), ("200ms", false)] {
@@ -424,7 +424,8 @@ fn service_bound_by_a_limit_of_delay_alone_follows_out_of_a_cluster_that_has_bec
     }
 }
 
-/// Manifests that ask for what no node has: which constraint took out how many, and what would make it fit.
+/// For manifests that no node can satisfy, the answer names each constraint, the number of nodes it removed,
+/// and a change that would fit.
 #[test]
 fn infeasible_manifests_say_which_constraint_removes_how_many_nodes_and_what_would_fit() {
     let node = |security, region: &str| {

@@ -1,4 +1,5 @@
-//! Applications that others have published are placed as they are: a plan gives each of their copies a node.
+//! Tests that applications published by third parties are placed unchanged: a plan gives each of their copies
+//! a node.
 
 use codeco_placement::home::PlanAction;
 use codeco_protocol::demands::Level;
@@ -18,7 +19,7 @@ fn fleet() -> Stage {
     stage
 }
 
-/// Plans every sample; returns how many were placed and how many not.
+/// Plans every sample. Returns the numbers of placed and unplaced samples.
 fn plan_all(samples: &[Value]) -> (usize, usize) {
     let mut stage = fleet();
     let (mut placed, mut not) = (0, 0);
@@ -27,7 +28,7 @@ fn plan_all(samples: &[Value]) -> (usize, usize) {
         let plan = stage.plan(&text);
         assert_eq!(plan.replicas.len(), 1, "{text}");
         let replica = &plan.replicas[0];
-        // Per cent of nothing is nothing: that one says so.
+        // An energy limit of 0 % fits no node, and the plan explains that.
         if spec["appEnergyLimit"] == "0" {
             assert_eq!(replica.action, PlanAction::Wait, "{text}");
             assert!(replica.why.contains("an appEnergyLimit that gives it"), "{}", replica.why);

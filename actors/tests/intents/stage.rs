@@ -1,4 +1,5 @@
-//! A home, leads and ledgers, the cores themselves, with messages passed by hand and time that stands until moved.
+//! Test harness: the real cores of a home, leads and ledgers, with an in-memory message queue and a manual
+//! clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,7 +21,8 @@ use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, M
 const HOME: MemberId = MemberId(9_999);
 const STEP: Micros = Micros::from_millis(50);
 
-/// A node: four cores of 100 W at most, a link of 100 Mbit/s, and 0.2 ms to every other one, unless a test says otherwise.
+/// A test node. By default it has four cores, draws at most 100 W, has a 100 Mbit/s link, and is 0.2 ms from
+/// every other node.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) cpu: u64,
@@ -63,7 +65,7 @@ pub(crate) struct Stage {
     ledgers: BTreeMap<MemberId, (MemberId, Ledger)>,
     mail: VecDeque<(MemberId, MemberId, ControlMessage)>,
     pub(crate) decisions: Vec<Decision>,
-    /// Round trips between nodes that are not 0.2 ms; `None` was never measured.
+    /// Round trips that differ from the default of 0.2 ms; `None` means never measured.
     far: BTreeMap<(MemberId, MemberId), Option<Micros>>,
 }
 
@@ -131,7 +133,7 @@ impl Stage {
         self.run(2_000);
     }
 
-    /// Says how far two nodes are apart from now on.
+    /// Sets the round trip between two nodes.
     pub(crate) fn distance(&mut self, a: MemberId, b: MemberId, round_trip: Option<Micros>) {
         self.far.insert((a.min(b), a.max(b)), round_trip);
         self.measure();
@@ -150,7 +152,7 @@ impl Stage {
         }
     }
 
-    /// Lets time pass, in milliseconds.
+    /// Advances time by `millis`.
     pub(crate) fn run(&mut self, millis: u64) {
         let until = self.now + Micros::from_millis(millis);
         while self.now < until {
@@ -237,7 +239,7 @@ impl Stage {
         }
     }
 
-    /// Applies a manifest and lets the fleet come to rest.
+    /// Applies a manifest and runs until the fleet has settled.
     pub(crate) fn apply(&mut self, manifest: &str) {
         self.submit(manifest);
         self.run(6_000);
@@ -260,7 +262,7 @@ impl Stage {
         self.post_of_home(out);
     }
 
-    /// What applying a manifest would do.
+    /// Returns the plan for a manifest.
     pub(crate) fn plan(&mut self, manifest: &str) -> Plan {
         let app = load_manifests("test.yaml", manifest).unwrap_or_else(|e| panic!("{e:#?}")).remove(0);
         let spec = app_spec(app.resolve(1).unwrap(), &app, AppUid::random());
@@ -291,7 +293,7 @@ impl Stage {
             .collect()
     }
 
-    /// Why a service has copies that are nowhere.
+    /// Returns the reason why a replica of a service is not placed.
     pub(crate) fn waiting(&self, app: &str, service: &str) -> Option<String> {
         let (_, app) = self.home.apps().find(|(_, a)| a.spec.context.name.as_str() == app)?;
         app.replicas
@@ -339,7 +341,7 @@ fn facts(id: MemberId, cluster: &Cluster) -> ClusterFacts {
     }
 }
 
-/// A manifest: lines of `spec` as they are, services by name with cpu and further lines of the service (its channels).
+/// Builds a manifest from literal lines of `spec` and from services, each given as name, CPU and channels.
 pub(crate) fn manifest(name: &str, spec: &str, services: &[(&str, &str, &str)]) -> String {
     let mut text = format!(
         "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {{name: {name}}}\nspec:\n"
@@ -368,12 +370,12 @@ pub(crate) fn channel(to: &str, class: &str, bandwidth: &str, delay: &str) -> St
     )
 }
 
-/// Different places.
+/// Returns the number of distinct nodes.
 pub(crate) fn distinct(places: &[String]) -> usize {
     places.iter().collect::<BTreeSet<_>>().len()
 }
 
-/// The clusters of places.
+/// Returns the clusters of the given `CLUSTER/NODE` names.
 pub(crate) fn clusters(places: &[String]) -> BTreeSet<&str> {
     places.iter().filter_map(|place| place.split('/').next()).collect()
 }

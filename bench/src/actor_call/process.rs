@@ -1,4 +1,4 @@
-//! One process of a side: serves, or measures on request.
+//! The server or client process of one side of `actor-call`.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use super::side::{EchoMessage, RawClient, Side, call_echo, echo, find_echo, start_tcp};
 use super::{Error, quic, tls};
 
-/// Longest a call may take before the measurement is given up.
+/// A call that takes longer aborts the measurement.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options of one process.
@@ -30,7 +30,7 @@ pub(crate) struct ProcessOptions {
     dial: Option<u16>,
 }
 
-/// Runs it until its standard input ends.
+/// Runs the server or the client. The client exits when its standard input closes.
 pub(crate) fn run_process(options: &ProcessOptions) -> Result<(), Error> {
     stay_on_one_processor(options.dial.is_some())?;
     let runtime = match options.workers {
@@ -40,7 +40,8 @@ pub(crate) fn run_process(options: &ProcessOptions) -> Result<(), Error> {
             .enable_all()
             .build()?,
     };
-    // In a task, as in an agent: what `block_on` itself polls is woken across threads.
+    // Run in a spawned task, as an agent does: a future that `block_on` polls directly is woken across
+    // threads.
     let options = std::sync::Arc::new(ProcessOptions { folder: options.folder.clone(), ..*options });
     let result = runtime.block_on(async move {
         let task = tokio::spawn(async move {
@@ -55,8 +56,8 @@ pub(crate) fn run_process(options: &ProcessOptions) -> Result<(), Error> {
     result.flatten().map_err(Into::into)
 }
 
-/// Caller and called run on two processors, where there are two. Left to the scheduler they share one in some rounds and
-/// not in others, and a call takes little more than a third of the time where they do: what is compared would be luck.
+/// Pins client and server to different CPUs, if there are two. Otherwise they share a CPU in some rounds
+/// only. A call then takes little more than a third of the time, which would make the comparison random.
 fn stay_on_one_processor(calls: bool) -> Result<(), Error> {
     let allowed = sched_getaffinity(None)?;
     let allowed: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu)).collect();

@@ -1,4 +1,4 @@
-//! The three sides, and the two that are not ours.
+//! The three compared sides, and the code of the two baselines: raw QUIC echo and ractor_cluster over TCP.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use ractor_cluster::{NodeServer, RactorClusterMessage};
 
 use super::Error;
 
-/// Who is measured.
+/// The implementation to measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Side {
     Raw,
@@ -29,7 +29,7 @@ impl Side {
         }
     }
 
-    /// As reports call it.
+    /// Name of the side in reports.
     pub(super) fn case(self) -> &'static str {
         match self {
             Self::Raw => "raw quinn echo",
@@ -60,7 +60,7 @@ pub(super) async fn echo(mut send: quinn::SendStream, mut recv: quinn::RecvStrea
     while recv.read_exact(&mut buffer).await.is_ok() && send.write_all(&buffer).await.is_ok() {}
 }
 
-/// What ractor_cluster's documentation tells its users to write.
+/// The echo actor's message, written as ractor_cluster's documentation recommends.
 #[derive(RactorClusterMessage)]
 pub(super) enum EchoMessage {
     #[rpc]
@@ -91,11 +91,11 @@ impl Actor for EchoActor {
 
 const GROUP: &str = "echo";
 
-/// ractor_cluster as it comes, over clear-text TCP on loopback. Dials `port` if there is one, else listens and
-/// returns its own.
+/// Starts stock ractor_cluster over clear-text TCP on loopback and returns its listening port. Dials `port`
+/// if given.
 pub(super) async fn start_tcp(port: Option<u16>) -> Result<u16, Error> {
     let name = if port.is_some() { "client" } else { "server" };
-    // The node server tells nobody which port it got, so one is found first. Nobody else is after it here.
+    // The node server does not expose its port, so pick a free one first. Nothing else competes for it here.
     let own = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
     let mode = Some(NodeConnectionMode::Isolated);
     let server = NodeServer::new(own, "bench".to_owned(), name.to_owned(), name.to_owned(), None, mode)
@@ -111,7 +111,7 @@ pub(super) async fn start_tcp(port: Option<u16>) -> Result<u16, Error> {
     Ok(own)
 }
 
-/// The remote echo actor, once it is known.
+/// Waits for the remote echo actor to appear and returns it.
 pub(super) async fn find_echo() -> ActorRef<EchoMessage> {
     loop {
         if let Some(actor) = ractor::pg::get_members(&GROUP.to_owned()).into_iter().next() {

@@ -13,7 +13,7 @@ use super::Error;
 /// Name in all certificates.
 pub(super) const NAME: &str = "bench";
 
-/// One authority, and one certificate that both ends use.
+/// Writes a CA certificate, and one certificate and key that both ends use.
 pub(super) fn write_certificates(folder: &Path) -> Result<(), Error> {
     let mut authority = CertificateParams::new(Vec::new())?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -58,7 +58,7 @@ pub(super) fn endpoint(folder: &Path) -> Result<quinn::Endpoint, Error> {
     Ok(endpoint)
 }
 
-/// The same for both QUIC sides.
+/// Transport settings shared by both QUIC sides.
 fn transport() -> Result<Arc<quinn::TransportConfig>, Error> {
     let mut transport = quinn::TransportConfig::default();
     transport.max_idle_timeout(Some(Duration::from_secs(30).try_into()?));

@@ -4,7 +4,7 @@ use codeco_actors::pdlc::outlook::Outlook;
 use codeco_actors::pdlc::{HORIZON, WINDOW};
 use codeco_hub::learner::Example;
 
-/// Lags, as differences from the newest value, and a constant.
+/// Number of features: the lags, as differences from the newest value, and a constant.
 const FEATURES: usize = WINDOW;
 /// Penalties tried, as shares of the mean diagonal.
 const PENALTIES: [f64; 4] = [0.001, 0.01, 0.1, 1.0];
@@ -19,7 +19,7 @@ fn features(past: &Outlook) -> [f64; FEATURES] {
 }
 
 impl Ridge {
-    /// Fitted on `train` with the penalty that does best on `pick`.
+    /// Fits on `train`, with the penalty that gives the lowest error on `pick`.
     pub(crate) fn picked(train: &[Example], pick: &[Example]) -> Self {
         let fitted = PENALTIES.map(|penalty| {
             let ridge = Self::fit(train, penalty);
@@ -68,7 +68,7 @@ impl Ridge {
     }
 }
 
-/// Gaussian elimination; the matrix is positive definite, so that no row has to be exchanged.
+/// Solves by Gaussian elimination. The matrix is positive definite, so no pivoting is needed.
 fn solve(mut matrix: [[f64; FEATURES]; FEATURES], mut side: [f64; FEATURES]) -> [f64; FEATURES] {
     for at in 0..FEATURES {
         for below in at + 1..FEATURES {

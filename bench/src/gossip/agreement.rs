@@ -1,8 +1,9 @@
-//! `gossip --agreement`: real agents beside the simulation of as many, in one run: whether what is played is what happens.
+//! `gossip --agreement`: validates the simulation against the same number of real agents, in one run.
 //!
-//! Held to a factor of two either way is what both have: how fast a death is known, and how much members probe each other.
-//! Shown beside it is what real agents do besides. Their traffic holds leases, facts, and a connection to a hub. And while
-//! they start, they wait for processors, certificates and handshakes, which the simulation has none of.
+//! Two metrics exist in both and must agree within a factor of two: failure detection time and probe rate.
+//! Idle traffic and join time are shown without a bar, because real agents do more. Their traffic includes
+//! leases, facts and a hub connection, and their start waits for CPUs, certificates and handshakes. The
+//! simulation has none of these.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use super::{Error, Figures, Options, measure};
 use crate::bars::Bars;
 use crate::report::{Report, Samples, median};
 
-/// Measures both at each size.
+/// Measures real agents and the simulation at each cluster size.
 pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let config = options.config()?;
     let setting = format!("{} kills, our profile {}", options.kills, options.profile);
@@ -32,7 +33,7 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     Ok(report)
 }
 
-/// Probes and answers that each agent sends in a second.
+/// Measures the probes and probe replies sent per agent and second.
 fn probes(ours: &Ours, nodes: usize, seconds: u64) -> Result<f64, Error> {
     let (before, began) = (ours.probes()?, Instant::now());
     std::thread::sleep(Duration::from_secs(seconds));

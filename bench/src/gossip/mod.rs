@@ -1,8 +1,10 @@
-//! `gossip`: membership of real agents beside Debian's `serf`, in one run, in a network namespace of its own.
+//! `gossip`: compares the membership protocol of real agents with Debian's `serf`, in one run and a private
+//! network namespace.
 //!
-//! Both sides run as many processes as members on this machine. What each member knows is read from what it writes:
-//! serf's lines are dated when they are read (its own clock shows whole seconds), ours by their own time. Ours carry
-//! the whole agent: leases, facts, readiness, a connection to a hub; serf carries membership only.
+//! Both sides run one process per member on this machine. Each member's view is read from its log. Lines of
+//! serf are timestamped when they are read, because its log has only whole seconds; ours carry their own
+//! timestamps. Our side runs the whole agent (leases, facts, readiness, a hub connection); serf runs only
+//! membership.
 
 mod agreement;
 mod net;
@@ -25,18 +27,18 @@ use serf::Serf;
 
 type Error = Box<dyn std::error::Error>;
 
-/// How long a change may take to reach all before it counts as never.
+/// Time limit for a change to reach all members.
 const DEADLINE: Duration = Duration::from_secs(120);
-/// Pause between two looks.
+/// Pause between two polls.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Quiet time after joining, so that what follows starts from rest.
+/// Wait after joining, so that the next measurement starts from an idle cluster.
 const SETTLE: Duration = Duration::from_secs(8);
 
 /// Options of `gossip`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Sizes at which joining, detection and idle cost are measured. By default 10, 50 and 100; with `--simulated` 100, 1000
-    /// and 10000; with `--agreement` 50.
+    /// Cluster sizes at which joining, failure detection and idle cost are measured. Default: 10, 50 and 100;
+    /// with `--simulated` 100, 1000 and 10000; with `--agreement` 50.
     #[arg(long, value_delimiter = ',')]
     nodes: Vec<usize>,
     /// Members killed at each size, one after the other.
@@ -45,22 +47,22 @@ pub(crate) struct Options {
     /// Seconds over which idle cost is measured.
     #[arg(long, default_value_t = 20)]
     idle_seconds: u64,
-    /// Seconds under loss, and again under overload, in which nobody may be called dead.
+    /// Seconds of packet loss, and then of CPU overload, during which no member may be declared dead.
     #[arg(long, default_value_t = 60)]
     stress_seconds: u64,
-    /// Members in each half of the partition; 0 leaves it out.
+    /// Members in each half of the partition; 0 skips the partition test.
     #[arg(long, default_value_t = 20)]
     half: usize,
     /// Our profile: `lan` or `metered`.
     #[arg(long, default_value = "lan")]
     profile: String,
-    /// Leaves serf out, which takes most of the time.
+    /// Skip serf, which takes most of the time.
     #[arg(long)]
     alone: bool,
-    /// Plays the membership core alone in virtual time instead, which also takes thousands of `--nodes`.
+    /// Simulate only the membership core, in virtual time. Supports thousands of `--nodes`.
     #[arg(long)]
     simulated: bool,
-    /// Our agents beside the simulation of as many instead of serf: whether what is played is what happens.
+    /// Validate the simulation: compare real agents with the same number of simulated ones instead of serf.
     #[arg(long, conflicts_with = "simulated")]
     agreement: bool,
 }
@@ -82,14 +84,14 @@ impl Options {
     }
 }
 
-/// What a member says of another.
+/// The state that one member reports for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum What {
     Alive,
     Dead,
 }
 
-/// A change in what a member knows.
+/// A change in one member's view of another.
 #[derive(Debug, Clone, Copy)]
 struct Event {
     at: SystemTime,
@@ -104,11 +106,11 @@ trait Side {
     fn start(&mut self, at: usize) -> Result<(), Error>;
     fn kill(&mut self, at: usize) -> Result<(), Error>;
     fn pids(&self) -> Vec<u32>;
-    /// Waits until all that a start brings with it is done.
+    /// Waits until all members have finished starting.
     fn await_rest(&mut self) -> Result<(), Error>;
-    /// What has changed since the last call.
+    /// Returns the events since the last call.
     fn events(&mut self) -> Result<Vec<Event>, Error>;
-    /// Firewall rules that part the first half from the second.
+    /// Returns firewall rules that separate the first half of the members from the second.
     fn cut_in_half(&self) -> Vec<String>;
 }
 
@@ -126,7 +128,8 @@ struct Figures {
     under_load: f64,
 }
 
-/// Measures. The process that only starts the one inside the namespace does not return.
+/// Runs the benchmark. The outer process re-executes itself in a network namespace and exits without
+/// returning.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     if options.simulated {
         return simulated::run(options, seed, bars);
@@ -176,7 +179,7 @@ fn measure(
     idle(side, nodes, options, &mut figures)?;
     progress(side, nodes, &format!("{:.0} B/s each", figures.bytes));
     for _ in 0..options.kills {
-        // The first member is where the others join.
+        // Spare the first member: the others join through it.
         let victim = random.usize(1..nodes);
         figures.detection.push(detection(side, nodes, victim, &mut figures.false_deaths)?);
     }
@@ -201,7 +204,7 @@ fn progress(side: &dyn Side, nodes: usize, what: &str) {
     eprintln!("{} × {nodes}: {what}", side.name());
 }
 
-/// Starts all members; seconds from the last start until every member knows every other.
+/// Starts all members. Returns the seconds from the last start until every member knows every other.
 fn join(side: &mut dyn Side, nodes: usize) -> Result<f64, Error> {
     for at in 0..nodes {
         side.start(at)?;
@@ -211,7 +214,7 @@ fn join(side: &mut dyn Side, nodes: usize) -> Result<f64, Error> {
     Ok(await_all(side, What::Alive, wanted, began, &mut 0.0)?.last)
 }
 
-/// Kills a member and starts it again; seconds until every other one had called it dead.
+/// Kills a member and restarts it. Returns the seconds until all others had declared it dead.
 fn detection(side: &mut dyn Side, nodes: usize, victim: usize, wrong: &mut f64) -> Result<f64, Error> {
     *wrong += deaths(side)?;
     let began = SystemTime::now();
@@ -226,7 +229,7 @@ fn detection(side: &mut dyn Side, nodes: usize, victim: usize, wrong: &mut f64) 
     Ok(last)
 }
 
-/// When something was told: seconds to the first of its observers, to half of them, and to the last, and who that was.
+/// Seconds until the first, half and the last of the observers reported a change. `by` is the last observer.
 #[derive(Debug, Default)]
 struct Told {
     first: f64,
@@ -235,8 +238,8 @@ struct Told {
     by: usize,
 }
 
-/// Waits until each pair (observer, about) has told of `what`, and says how long that took from `began` on. Deaths of
-/// members that nobody waits for are counted as wrong.
+/// Waits until every (observer, about) pair in `wanted` has reported the given state, and returns the times
+/// since `began`. Death reports about other members are counted in `wrong`.
 fn await_all(
     side: &mut dyn Side,
     what: What,
@@ -272,7 +275,7 @@ fn await_all(
     Ok(Told { first: first.0, half: told[told.len() / 2].0, last: last.0, by: last.1 })
 }
 
-/// Deaths told since the last look.
+/// Counts the death reports since the last poll.
 fn deaths(side: &mut dyn Side) -> Result<f64, Error> {
     let events = side.events()?;
     let dead = events.iter().filter(|event| event.what == What::Dead);
@@ -282,14 +285,14 @@ fn deaths(side: &mut dyn Side) -> Result<f64, Error> {
     Ok(dead.count() as f64)
 }
 
-/// Deaths told while nobody dies.
+/// Counts the false death reports during `seconds` in which no member is killed.
 fn quiet(side: &mut dyn Side, seconds: u64) -> Result<f64, Error> {
     deaths(side)?;
     std::thread::sleep(Duration::from_secs(seconds));
     deaths(side)
 }
 
-/// What members cost while nothing happens.
+/// Measures traffic, CPU and memory of idle members.
 fn idle(side: &mut dyn Side, nodes: usize, options: &Options, figures: &mut Figures) -> Result<(), Error> {
     let pids = side.pids();
     let processor = |pids: &[u32]| -> Result<f64, Error> {
@@ -306,7 +309,7 @@ fn idle(side: &mut dyn Side, nodes: usize, options: &Options, figures: &mut Figu
     Ok(())
 }
 
-/// Busy threads until dropped: twice as many as there are processors.
+/// CPU overload until dropped: two busy threads per CPU.
 struct Load {
     stop: std::sync::Arc<std::sync::atomic::AtomicBool>,
 }
@@ -333,7 +336,8 @@ impl Drop for Load {
     }
 }
 
-/// Seconds until both halves have given each other up, and from the heal until all know all again.
+/// Partitions and heals the cluster. Returns the seconds until the halves have declared each other dead, and
+/// the seconds from healing until all members see each other again.
 fn partition(side: &mut dyn Side, nodes: usize) -> Result<(f64, f64), Error> {
     join(side, nodes)?;
     std::thread::sleep(SETTLE);
@@ -361,7 +365,7 @@ fn add(report: &mut Report, nodes: usize, stressed: bool, ours: &Figures, theirs
             Some(theirs) => report.compare(&samples_of_ours, &samples("serf", metric, unit, of(theirs))),
             None => report.add(&samples_of_ours),
         }
-        // The worst of ours is held to what is promised.
+        // The bar applies to our worst sample.
         let worst = ours.into_iter().fold(0.0, f64::max);
         report.against(
             &samples("codeco", metric, unit, vec![worst]),
@@ -374,7 +378,7 @@ fn add(report: &mut Report, nodes: usize, stressed: bool, ours: &Figures, theirs
     pair("idle traffic", "B/s", |figures| vec![figures.bytes], 1_100.0);
     pair("idle processor", "% of a core", |figures| vec![figures.processor], 0.1);
     pair("resident memory", "MiB", |figures| figures.memory.clone(), 12.0);
-    // Nothing of serf's compares: each has a lead, and its lease.
+    // Ready means that the agent has a lead and a lease; serf has no equivalent.
     report.add(&samples("codeco", "start, all ready", "s", vec![ours.ready]));
     let mut count = |metric, of: fn(&Figures) -> f64| {
         if let Some(theirs) = theirs {

@@ -1,4 +1,5 @@
-//! A network of its own for a run: only what is measured is counted, and what is cut is cut for nobody else.
+//! A private network namespace for a run, so that traffic counters and firewall rules cover only the
+//! benchmark.
 
 use std::fs;
 use std::io;
@@ -6,10 +7,10 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use super::Error;
 
-/// Set in the process that runs inside.
+/// Environment variable that marks the process inside the namespace.
 const INSIDE: &str = "CODECO_BENCH_NETWORK";
 
-/// Runs this very command again in a network namespace of its own. `None` if this already is that run.
+/// Re-executes this command in a new network namespace. Returns `None` if already inside it.
 pub(super) fn enter() -> Result<Option<ExitStatus>, Error> {
     if std::env::var_os(INSIDE).is_some() {
         run("ip", &["link", "set", "lo", "up"])?;
@@ -26,7 +27,7 @@ pub(super) fn enter() -> Result<Option<ExitStatus>, Error> {
     Ok(Some(status))
 }
 
-/// What must be there, or what is missing; serf only unless ours is measured `alone`.
+/// Checks for root and the required programs. serf is not required if `alone` is set.
 pub(super) fn require(alone: bool) -> Result<(), Error> {
     if !rustix::process::geteuid().is_root() {
         return Err("this benchmark makes a network namespace: run it as root".into());
@@ -57,15 +58,15 @@ fn run(program: &str, arguments: &[&str]) -> Result<(), Error> {
     Err(format!("{program} {}: {}", arguments.join(" "), said.trim()).into())
 }
 
-/// Mark of a packet that is to be lost.
+/// Firewall mark of packets to drop.
 const LOST: u32 = 7;
 
-/// Loses packets until this is dropped.
+/// Drops packets for as long as this value lives.
 pub(super) struct Broken;
 
 impl Broken {
-    /// `rules` match packets as they leave a process. Each is then lost on its way: a sender whose packet is dropped at
-    /// once gets an error, which is no loss as a network has it.
+    /// Marks outgoing packets that match `rules`, and drops them on input. Dropping them on output would
+    /// return an error to the sender, which real packet loss does not.
     pub(super) fn by(rules: &[String]) -> Result<Self, Error> {
         let marks: Vec<String> = rules.iter().map(|rule| format!("{rule} meta mark set {LOST}")).collect();
         let table = format!(

@@ -1,4 +1,5 @@
-//! Our agents: a hub and one cluster of real processes. What an agent knows of the others is read from its log.
+//! Our side of `gossip`: a hub and one cluster of real agents. Each agent's view of its peers is read from
+//! its log.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,14 +17,14 @@ use crate::CODECO;
 pub(super) struct Ours {
     fleet: LocalFleet,
     logs: Vec<(PathBuf, u64)>,
-    /// Members by the end of their identity.
+    /// Member index by the last segment of the member's identity.
     members: BTreeMap<String, usize>,
-    // Last, so that the fleet has stopped when it is removed.
+    // Declared last, so that the fleet stops before its folder is removed.
     _folder: tempfile::TempDir,
 }
 
 impl Ours {
-    /// A fleet whose members have their certificates. Nothing runs yet.
+    /// Prepares a fleet whose agents have their certificates. Only the hub is left running.
     pub(super) fn new(nodes: usize, profile: &str) -> Result<Self, Error> {
         let folder = tempfile::TempDir::with_prefix("codeco-bench-")?;
         let state = folder.path().join("state");
@@ -65,7 +66,7 @@ impl Ours {
         Ok(ours)
     }
 
-    /// Probes and answers sent so far by all that run now.
+    /// Total probes and probe replies sent so far by the running agents.
     pub(super) fn probes(&self) -> Result<f64, Error> {
         let mut sent = 0.0;
         for agent in self.fleet.agents() {
@@ -75,7 +76,8 @@ impl Ours {
         Ok(sent)
     }
 
-    /// `2026-11-24T13:31:15.859565Z  INFO …: member peer=/cluster/edge-1/node/<id> liveness=Dead`
+    /// Parses a log line such as
+    /// `2026-11-24T13:31:15.859565Z  INFO …: member peer=/cluster/edge-1/node/<id> liveness=Dead`.
     fn read(&self, observer: usize, line: &str) -> Option<Event> {
         let (_, rest) = line.split_once(": member peer=")?;
         let (peer, liveness) = rest.split_once(" liveness=")?;
@@ -89,14 +91,14 @@ impl Ours {
     }
 }
 
-/// `codeco_gossip_messages_sent_total{kind="probes"} 12.0`
+/// Reads the probe count from a line such as `codeco_gossip_messages_sent_total{kind="probes"} 12.0`.
 fn probes(metrics: &str) -> Option<f64> {
     let of_gossip = |line: &&str| line.starts_with("codeco_gossip_messages_sent_total{");
     let line = metrics.lines().filter(of_gossip).find(|line| line.contains("\"probes\""))?;
     line.split_whitespace().next_back()?.parse().ok()
 }
 
-/// Time at the beginning of a line of a log, within the last day.
+/// Parses the timestamp that starts a log line, assuming it is within the last day.
 fn time_of(line: &str) -> Option<SystemTime> {
     let clock = line.split_once('T')?.1.split_once('Z')?.0;
     let mut parts = clock.split(':');

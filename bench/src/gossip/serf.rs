@@ -1,4 +1,4 @@
-//! Agents of Debian's `serf`, as its package configures them.
+//! The serf side of `gossip`: agents of Debian's `serf` package in its default configuration.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, TcpStream};
@@ -9,7 +9,7 @@ use std::time::{Instant, SystemTime};
 
 use super::{DEADLINE, Error, Event, PAUSE, Side, What};
 
-/// Agents of the second half of a partition run as this user, by which the firewall tells them apart.
+/// User id of the second half of the agents, so that firewall rules can distinguish the halves.
 const OTHER_USER: u32 = 65_534;
 const FIRST_PORT: usize = 20_000;
 
@@ -18,7 +18,7 @@ pub(super) struct Serf {
     agents: Vec<Option<Child>>,
     events: Receiver<Event>,
     tell: Sender<Event>,
-    /// From this member on, agents belong to the other user.
+    /// Index of the first agent that runs as `OTHER_USER`.
     half: usize,
 }
 
@@ -29,12 +29,12 @@ impl Serf {
     }
 }
 
-/// Two ports for each agent, below those of outgoing connections.
+/// Each agent gets two ports, below the ephemeral range.
 fn gossip_port(at: usize) -> usize {
     FIRST_PORT + 2 * at
 }
 
-/// The others give up when there is nobody to join.
+/// Waits for the first agent to listen; the others exit if they cannot join it.
 fn await_listening(port: usize) -> Result<(), Error> {
     let deadline = Instant::now() + DEADLINE;
     while TcpStream::connect((Ipv4Addr::LOCALHOST, u16::try_from(port)?)).is_err() {
@@ -46,7 +46,7 @@ fn await_listening(port: usize) -> Result<(), Error> {
     Ok(())
 }
 
-/// `EventMemberFailed: m7 127.0.0.1`, and the member.
+/// Parses the state and member index from a line such as `EventMemberFailed: m7 127.0.0.1`.
 fn read(line: &str) -> Option<(What, usize)> {
     let (_, event) = line.split_once("serf: EventMember")?;
     let (kind, rest) = event.split_once(": ")?;
@@ -141,7 +141,7 @@ impl Side for Serf {
 impl Drop for Serf {
     fn drop(&mut self) {
         for mut child in self.agents.iter_mut().filter_map(Option::take) {
-            // It is going away either way.
+            // Errors do not matter during cleanup.
             let _ = child.kill();
             let _ = child.wait();
         }

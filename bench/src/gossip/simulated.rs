@@ -1,5 +1,5 @@
-//! `gossip --simulated`: the membership core alone, whole clusters in one thread and virtual time, far beyond what one
-//! machine can run as processes.
+//! `gossip --simulated`: runs only the membership core, in one thread and virtual time. This allows far
+//! larger clusters than one machine can run as processes.
 
 use codeco_simulations::membership::{Extent, Figures, measure};
 
@@ -7,19 +7,19 @@ use super::{Error, Options};
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 
-/// Its bars are its own: those of `gossip` are held to real agents.
+/// A separate benchmark name, because the bars of `gossip` apply to real agents.
 const BENCH: &str = "gossip-simulated";
-/// Up to so many members, all is measured as long as asked.
+/// Clusters up to this size are measured in full; larger ones get fewer kills and shorter stress phases.
 const FULL: usize = 1_000;
-/// Kills at least, if so many are asked for.
+/// Minimum number of kills, unless fewer were requested.
 const KILLS_MIN: usize = 3;
-/// One of so many processes is held up in each second, and so many at most.
+/// Each second, one in `HELD_SHARE` processes is paused, but at most `HELD_MAX`.
 const HELD_SHARE: usize = 20;
 const HELD_MAX: usize = 50;
-/// Members that change something, one after the other.
+/// Number of members that publish an update, one after the other.
 const UPDATES: usize = 10;
 
-/// Measures at each size.
+/// Measures each cluster size.
 pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let config = options.config()?;
     let setting = format!("{} kills, our profile {}, virtual time", options.kills, options.profile);
@@ -43,8 +43,8 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     Ok(report)
 }
 
-/// As much as fits into some minutes. Each vote goes to everybody, so what sets off votes is dearer the more members there
-/// are; a single kill already gives as many times as there are others.
+/// Scales the work down so that a run takes minutes. Each vote goes to every member, so events that trigger
+/// votes cost more in larger clusters. A single kill still yields one sample per surviving member.
 fn extent(options: &Options, nodes: usize) -> Extent {
     let (kills, seconds) = (options.kills, options.stress_seconds);
     let fewer = (nodes / FULL).max(1);
@@ -58,7 +58,7 @@ fn extent(options: &Options, nodes: usize) -> Extent {
     }
 }
 
-/// Infinite if something was never known.
+/// The 99th percentile; infinite if a change never arrived.
 fn p99(times: &[f64]) -> f64 {
     Figures::quantile(times, 0.99).unwrap_or(f64::INFINITY)
 }
@@ -86,8 +86,8 @@ fn add(report: &mut Report, figures: &Figures) {
     }
 }
 
-/// The slope of the line through the logarithms of both, by least squares; `None` of fewer than two sizes, or where
-/// something was never known.
+/// Returns the least-squares slope in log-log space, or `None` if there are fewer than two sizes or a value
+/// is infinite.
 fn log_log_slope(points: &[(f64, f64)]) -> Option<f64> {
     let logs: Vec<(f64, f64)> = points.iter().map(|(x, y)| (x.log10(), y.log10())).collect();
     let count = logs.len() as f64;

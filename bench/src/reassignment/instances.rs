@@ -1,4 +1,4 @@
-//! The challenge's instances, and what others found.
+//! Loads the challenge's instances and their reference costs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,34 +8,34 @@ use codeco_workloads::reassignment::{read_assignment, read_model};
 
 use super::Error;
 
-/// An instance.
+/// One instance of the challenge.
 pub(crate) struct Instance {
     /// Its name, such as `b_1`.
     pub(crate) name: String,
-    /// What is to be placed.
+    /// The placement problem.
     pub(crate) problem: Arc<Problem>,
-    /// Where everything is before.
+    /// The initial assignment.
     pub(crate) before: Vec<u32>,
-    /// The files of both.
+    /// Paths of the model file and the initial assignment file.
     pub(crate) paths: [std::path::PathBuf; 2],
-    /// What others found.
+    /// Reference costs.
     pub(crate) figures: Figures,
 }
 
-/// Costs by others, from `reference_values.csv`.
+/// Reference costs of an instance, from `reference_values.csv`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Figures {
-    /// Of the assignment before.
+    /// Cost of the initial assignment.
     pub(crate) initial: f64,
-    /// Below which no assignment can be: the better of two bounds.
+    /// Lower bound on the cost: the tighter of two bounds.
     pub(crate) bound: f64,
-    /// The best published one that is above the bound.
+    /// Best published cost that is above the lower bound.
     pub(crate) best: f64,
-    /// Of the winner (team S41) after 300 s.
+    /// Cost reached by the winner (team S41) after 300 s.
     pub(crate) winner: f64,
 }
 
-/// Reads the instances of these names from a folder; all that are there if there are none.
+/// Reads the named instances from a folder, or all instances if `names` is empty.
 pub(crate) fn find(folder: &Path, names: &[String]) -> Result<Vec<Instance>, Error> {
     let missing =
         |error| format!("{}: {error} (CODECO_DATA names the folder of public data)", folder.display());

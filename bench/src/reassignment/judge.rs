@@ -1,4 +1,4 @@
-//! A judge of answers that shares no code with ours, not even the reading of files.
+//! An external solution checker that shares no code with ours, not even the file parser.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,15 +8,15 @@ use codeco_workloads::reassignment::write_assignment;
 use super::Error;
 use super::instances::Instance;
 
-/// A Python program that is given a model, the assignment before and the new one, prints `cost NUMBER …`, and fails if the
-/// new one breaks a rule.
+/// A Python program that takes a model, the initial assignment and the new one. It prints `cost NUMBER …`,
+/// and fails if the new assignment violates a constraint.
 pub(crate) struct Judge {
     program: PathBuf,
     folder: tempfile::TempDir,
 }
 
 impl Judge {
-    /// The one that is asked for, or else the one beside the data if it is there and can run.
+    /// Returns the given checker, or else the one next to the data if it exists and can run.
     pub(crate) fn find(program: Option<&Path>, data: &Path) -> Result<Option<Self>, Error> {
         let beside = data.join("../tools/roadef_check.py");
         let judge = |program: &Path| -> Result<Self, Error> {
@@ -26,7 +26,7 @@ impl Judge {
             Some(program) => Ok(Some(judge(program)?)),
             None if !beside.exists() => Ok(None),
             None => {
-                // Without numbers to judge it tells how it is used, unless something it needs is missing.
+                // Without arguments the checker prints its usage, or an error if a dependency is missing.
                 let told = Command::new("python3").arg(&beside).output()?;
                 let told = String::from_utf8_lossy(&told.stderr).into_owned();
                 if let Some(error) = told.lines().find(|line| line.contains("Error:")) {
@@ -38,7 +38,7 @@ impl Judge {
         }
     }
 
-    /// What it says that an assignment costs.
+    /// Returns the cost of an assignment according to the checker.
     pub(crate) fn cost(&self, instance: &Instance, assignment: &[u32]) -> Result<u64, Error> {
         let path = self.folder.path().join("new");
         write_assignment(&path, assignment)?;

@@ -1,16 +1,17 @@
-//! Carries moves out one by one, and counts what nodes have: a replica that moves is on both of its nodes until it has moved.
+//! Executes moves one by one and tracks node usage. A moving replica occupies both nodes until its move ends.
 
 use codeco_solver::{Move, Problem, check};
 
 use super::Error;
 
-/// Placements on the way that are judged by all rules, not by room alone: that takes milliseconds each.
+/// Number of intermediate placements that are checked against all rules, not only capacity. Each check takes
+/// milliseconds.
 const JUDGED: usize = 50;
 
-/// Where moves lead.
+/// Returns the placement after the moves.
 ///
 /// # Errors
-/// If there is no room for one of them when its turn comes, or a rule is broken.
+/// If a move's target has no room at that point, or a rule is broken.
 pub(super) fn carried_out(problem: &Problem, before: &[u32], moves: &[Move]) -> Result<Vec<u32>, Error> {
     let mut now = before.to_vec();
     let mut used: Vec<Vec<u64>> = problem.nodes.iter().map(|node| vec![0; node.capacity.len()]).collect();

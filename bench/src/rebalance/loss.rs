@@ -1,4 +1,5 @@
-//! Nodes are lost: how fast what they ran is placed again, and how good that is beside a full search.
+//! Measures repair after node loss: the time to place the lost replicas again, and the cost relative to a
+//! full search.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use fastrand::Rng;
 use super::{Error, Options, now, searched};
 use crate::report::{Report, Samples};
 
-/// Adds the rows of this part: each fleet is a sample.
+/// Adds the node loss rows to the report, with one sample per fleet.
 #[allow(clippy::cast_precision_loss)]
 pub(super) fn add(report: &mut Report, fleets: &[Fleet], options: &Options, seed: u64) -> Result<(), Error> {
     let mut rows: [Vec<f64>; 5] = Default::default();
@@ -61,7 +62,7 @@ pub(super) fn add(report: &mut Report, fleets: &[Fleet], options: &Options, seed
     Ok(())
 }
 
-/// Any nodes that run so many replicas together, or a few more.
+/// Picks random nodes that together run at least `replicas` replicas.
 fn lost(fleet: &Fleet, replicas: usize, rng: &mut Rng) -> Vec<u32> {
     let mut runs = vec![0; fleet.problem.nodes.len()];
     for node in &fleet.placement {
@@ -78,7 +79,7 @@ fn lost(fleet: &Fleet, replicas: usize, rng: &mut Rng) -> Vec<u32> {
     nodes
 }
 
-/// The fleet with nothing on nodes that are lost.
+/// Returns the problem with the capacity of the lost nodes set to zero.
 fn without(problem: &Problem, lost: &[u32]) -> Arc<Problem> {
     let mut problem = problem.clone();
     for node in lost {

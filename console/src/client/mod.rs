@@ -1,4 +1,4 @@
-//! The client of the API: one typed call for each route, every answer bounded in size and time.
+//! The API client: one typed method per route. Every response is bounded in size and time.
 
 pub(crate) mod tls;
 
@@ -28,33 +28,34 @@ use ureq::unversioned::transport::{Connector, TcpConnector};
 use crate::contexts::Context;
 use crate::failure::{ExitClass, Failure};
 
-/// Longest wait for a connection.
+/// Connect timeout.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// Longest call: a little more than the hub gives itself.
+/// Timeout of a whole call, slightly longer than the hub's own timeout.
 const CALL_MAX: Duration = Duration::from_secs(40);
-/// Largest answer read, in bytes.
+/// Maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
-/// Talks to the hub of one context.
+/// API client for the hub of one context. Falls back to the context's other members.
 pub(crate) struct Client {
     /// The hub, then the other members of the context.
     places: Vec<Place>,
-    /// The one that answered last: asked first, so that one call does not wait for what the one before has waited for.
+    /// Index of the endpoint that answered last. It is tried first, so that later calls do not wait for the
+    /// same unreachable endpoint again.
     last: AtomicUsize,
     context: String,
     authorization: HeaderValue,
 }
 
-/// Where a member answers.
+/// The API endpoint of one member.
 struct Place {
     agent: Agent,
     server: String,
-    /// Grows before any byte of a request leaves.
+    /// Counts writes. Incremented before any byte of a request is sent.
     writes: Arc<AtomicUsize>,
 }
 
 impl Client {
-    /// A client for `context`. Connects when it is asked something.
+    /// Creates a client for `context`. It connects on the first request.
     pub(crate) fn new(context: &Context) -> Result<Self, Failure> {
         Self::with_call_max(context, CALL_MAX)
     }
@@ -96,32 +97,33 @@ impl Client {
         Ok(Self { places, last: AtomicUsize::new(0), context: context.name.clone(), authorization })
     }
 
-    /// A list: `path` is `apps`, `nodes`, …
+    /// Lists a resource; `path` is `apps`, `nodes`, …
     pub(crate) fn list<T: DeserializeOwned>(&self, path: &str, filter: &Filter) -> Result<List<T>, Failure> {
         self.json(&Method::GET, &format!("{path}{}", query(filter)), &[], None)
     }
 
-    /// Applies the text of a file.
+    /// Applies the manifests in `text`.
     pub(crate) fn apply(&self, file_name: &str, text: &str) -> Result<Vec<Applied>, Failure> {
         self.json(&Method::POST, "apps", text.as_bytes(), Some(file_name))
     }
 
-    /// What applying the text of a file would do.
+    /// Returns the changes that applying `text` would make.
     pub(crate) fn plan(&self, file_name: &str, text: &str) -> Result<Vec<PlanView>, Failure> {
         self.json(&Method::POST, "plan", text.as_bytes(), Some(file_name))
     }
 
-    /// Says that nothing runs in a cluster any more.
+    /// Declares a cluster lost: nothing runs there any more.
     pub(crate) fn cluster_lost(&self, cluster: &ClusterName) -> Result<LostView, Failure> {
         self.json(&Method::POST, &format!("clusters/{cluster}/lost"), &[], None)
     }
 
-    /// Says that what a cluster's lead misses, or a cluster that the home asked misses, is gone.
+    /// Releases a brake: declares that the nodes missing from the cluster are gone, or the whole cluster if
+    /// the queried home has lost contact with it.
     pub(crate) fn release_brake(&self, cluster: &ClusterName) -> Result<BrakeView, Failure> {
         self.json(&Method::POST, &format!("clusters/{cluster}/brake/release"), &[], None)
     }
 
-    /// Better places for what runs in a cluster; `apply` begins the moves.
+    /// Proposes better placements for the replicas of a cluster. Starts the moves if `apply` is set.
     pub(crate) fn rebalance(
         &self,
         cluster: &ClusterName,
@@ -132,12 +134,12 @@ impl Client {
         self.json(&method, &format!("clusters/{cluster}/rebalance?moves={moves}"), &[], None)
     }
 
-    /// Cordons, drains or opens what `path` names.
+    /// Cordons, drains or uncordons the node or cluster at `path`.
     pub(crate) fn upkeep(&self, path: &str, request: UpkeepRequest) -> Result<(), Failure> {
         self.call(&Method::POST, path, &to_json(&request), None).map(drop)
     }
 
-    /// Has a node vote alone in its cluster.
+    /// Makes a node the only voter of its cluster.
     pub(crate) fn replace_electorate(
         &self,
         cluster: &ClusterName,
@@ -147,11 +149,12 @@ impl Client {
         self.call(&Method::POST, &path, &to_json(request), None).map(drop)
     }
 
-    /// Asks for the end of an application.
+    /// Requests the deletion of an application.
     pub(crate) fn delete(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
         let path = format!("apps/{namespace}/{name}");
         let Err(refusal) = self.call(&Method::DELETE, &path, &[], None) else { return Ok(()) };
-        // The refusal names the home's API. The token goes there only if the context names it too.
+        // The refusal names the home's API address. Send the token there only if the context lists that
+        // address too.
         let is_named = |place: &&Place| refusal.body.message.contains(&format!(" {};", place.server));
         match self.places.iter().find(is_named).filter(|_| refusal.body.code == codes::APP_ELSEWHERE.word()) {
             Some(home) => match self.call_at(home, &Method::DELETE, &path, &[], None) {
@@ -167,7 +170,7 @@ impl Client {
         self.call(&Method::POST, &format!("homes/{namespace}/{name}"), &[], None).map(drop)
     }
 
-    /// A log.
+    /// Fetches the log of a replica.
     pub(crate) fn logs(&self, q: &LogQuery, after: Option<String>) -> Result<Vec<u8>, Failure> {
         let tail =
             query(&TailQuery { container: q.container.clone(), tail_bytes: Some(q.tail_bytes), after });
@@ -175,7 +178,7 @@ impl Client {
         self.call(&Method::GET, &path, &[], None)
     }
 
-    /// A step of a command in a replica.
+    /// Starts a command in a replica, or fetches the next part of its output.
     pub(crate) fn exec(
         &self,
         (namespace, app, service, index): &ReplicaName,
@@ -184,7 +187,7 @@ impl Client {
         self.json(&Method::POST, &format!("exec/{namespace}/{app}/{service}/{index}"), &to_json(step), None)
     }
 
-    /// The last versions of an application, oldest first.
+    /// Returns the recent revisions of an application, oldest first.
     pub(crate) fn history(
         &self,
         namespace: &Namespace,
@@ -193,7 +196,7 @@ impl Client {
         self.json(&Method::GET, &format!("history/{namespace}/{name}"), &[], None)
     }
 
-    /// Has copies replaced.
+    /// Restarts an application by replacing its copies.
     pub(crate) fn restart(
         &self,
         namespace: &Namespace,
@@ -203,22 +206,22 @@ impl Client {
         self.json(&Method::POST, &format!("apps/{namespace}/{name}/restart"), &to_json(request), None)
     }
 
-    /// Removes a cluster for good.
+    /// Removes a cluster permanently.
     pub(crate) fn forget_cluster(&self, cluster: &ClusterName) -> Result<Forgotten, Failure> {
         self.json(&Method::POST, &format!("clusters/{cluster}/forget"), &[], None)
     }
 
-    /// A new join token.
+    /// Creates a join token.
     pub(crate) fn create_token(&self, request: &TokenRequest) -> Result<NewToken, Failure> {
         self.json(&Method::POST, "tokens", &to_json(request), None)
     }
 
-    /// A new API token.
+    /// Creates an API token.
     pub(crate) fn create_api_token(&self, request: &ApiTokenRequest) -> Result<NewApiToken, Failure> {
         self.json(&Method::POST, "api-tokens", &to_json(request), None)
     }
 
-    /// Has members look after themselves.
+    /// Runs the members' self-checks.
     pub(crate) fn doctor(&self, filter: &Filter) -> Result<DoctorView, Failure> {
         self.json(&Method::GET, &format!("doctor{}", query(filter)), &[], None)
     }
@@ -228,12 +231,12 @@ impl Client {
         self.call(&Method::POST, "faults", &to_json(request), None).map(drop)
     }
 
-    /// Has a node stop for good.
+    /// Stops a node permanently.
     pub(crate) fn leave(&self, cluster: &ClusterName, node: &NodeName) -> Result<(), Failure> {
         self.call(&Method::POST, &format!("nodes/{cluster}/{node}/leave"), &[], None).map(drop)
     }
 
-    /// Removes a node for good.
+    /// Removes a node permanently.
     pub(crate) fn forget(
         &self,
         cluster: &ClusterName,
@@ -244,7 +247,7 @@ impl Client {
         self.json(&Method::POST, &format!("nodes/{cluster}/{node}/forget"), &body, None)
     }
 
-    /// Where it talks to.
+    /// Returns the URL of the current endpoint.
     pub(crate) fn server(&self) -> &str {
         &self.place().server
     }
@@ -259,17 +262,17 @@ impl Client {
         self.json(&Method::POST, "certs/revoke", &to_json(request), None)
     }
 
-    /// The authority.
+    /// Returns the status of the certificate authority.
     pub(crate) fn ca(&self) -> Result<CaView, Failure> {
         self.json(&Method::GET, "ca", &[], None)
     }
 
-    /// Begins a hand-over to another authority.
+    /// Starts a hand-over to a new certificate authority.
     pub(crate) fn rotate_ca(&self) -> Result<CaView, Failure> {
         self.json(&Method::POST, "ca/rotate", b"{}", None)
     }
 
-    /// Versions of the hub.
+    /// Returns the hub's version information.
     pub(crate) fn version(&self) -> Result<VersionView, Failure> {
         self.json(&Method::GET, "version", &[], None)
     }
@@ -300,7 +303,8 @@ impl Client {
             let writes = place.writes.load(Ordering::Relaxed);
             match self.call_at(place, method, path, body, file) {
                 Err(error) if error.body.code == codes::UNREACHABLE.word() => {
-                    // An order that has left may have been taken: given to another member too, it would count twice.
+                    // A request that was sent may have been executed. Sending it to another member could
+                    // execute it twice.
                     if *method != Method::GET && place.writes.load(Ordering::Relaxed) != writes {
                         return Err(error.next(
                             "it may have taken the request, so no other member was asked: repeat the command when it is back",
@@ -360,7 +364,7 @@ impl Client {
         }
     }
 
-    /// Who answers there is not what we know as a hub.
+    /// Builds the error for a response that a hub would not give.
     fn strange(&self, place: &Place, what: &str) -> Failure {
         Failure::new(
             ExitClass::Error,
@@ -370,7 +374,7 @@ impl Client {
         .next("compare the versions of both sides: `codeco version`")
     }
 
-    /// Who has answered last.
+    /// Returns the endpoint that answered last.
     fn place(&self) -> &Place {
         &self.places[self.last.load(Ordering::Relaxed)]
     }
@@ -431,7 +435,7 @@ fn to_json(request: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(request).unwrap_or_default()
 }
 
-/// `?a=b&c=d` of the fields that are set.
+/// Builds a query string such as `?a=b&c=d` from the fields that are set.
 fn query(fields: &impl Serialize) -> String {
     let Ok(serde_json::Value::Object(fields)) = serde_json::to_value(fields) else { return String::new() };
     let pairs: Vec<String> = fields

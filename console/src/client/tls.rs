@@ -1,4 +1,5 @@
-//! TLS to the hub. A hub's certificate names no host, only a SPIFFE id, so ureq's own connector cannot judge it.
+//! TLS connector for the hub. A hub's certificate has only a SPIFFE id and no host name, so ureq's own
+//! connector cannot verify it.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -15,7 +16,8 @@ use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport, TransportAdapter,
 };
 
-/// TLS 1.3 that believes `expected` of the authority `ca_pem`, or of one of several, and nobody else.
+/// Builds a TLS 1.3 configuration that accepts only an `expected` member certified by one of the authorities
+/// in `ca_pem`.
 pub(crate) fn client_config(ca_pem: &str, expected: Expected) -> Result<Arc<ClientConfig>, String> {
     let mut pins = Vec::new();
     for ca in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
@@ -25,7 +27,7 @@ pub(crate) fn client_config(ca_pem: &str, expected: Expected) -> Result<Arc<Clie
     if pins.is_empty() {
         return Err("it holds no certificate".to_owned());
     }
-    // The same judgement as a joining agent's: the authority of that key, and a member of it.
+    // Verify as a joining agent does: pin the authority's key, and require a member certified by it.
     let mut config = pinned_client_config(pins, TrustClock::system(), expected).map_err(|e| e.to_string())?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))
@@ -43,7 +45,7 @@ impl<In: Transport> Connector<In> for HubTls {
         chained: Option<In>,
     ) -> Result<Option<HubTransport>, Error> {
         let Some(transport) = chained else { return Ok(None) };
-        // The verifier looks at no host name, and none is sent.
+        // The verifier ignores the host name, and none is sent.
         let nobody = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::UNSPECIFIED).into());
         let mut connection = ClientConnection::new(self.0.clone(), nobody)?;
         let mut socket = TransportAdapter::new(transport.boxed(), details.current_time.clone());

@@ -1,4 +1,4 @@
-//! `codeco apply`.
+//! `codeco apply`: creates or updates applications.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ use crate::session::Session;
 /// Arguments of `apply`.
 #[derive(Debug, Args)]
 pub(crate) struct ApplyArgs {
-    /// File, folder with .yaml, .yml and .json files, or - for standard input. May be given several times.
+    /// Manifest file, directory of .yaml, .yml and .json files, or - for standard input. Can be repeated.
     #[arg(short, long = "filename", required = true, value_name = "FILE|-|DIR")]
     files: Vec<PathBuf>,
     #[command(flatten)]
@@ -29,7 +29,8 @@ impl ApplyArgs {
     }
 }
 
-/// Applies each, after the end of a predecessor of its name that is being deleted.
+/// Applies each application. If an application of the same name is being deleted, waits for the deletion
+/// first.
 pub(super) fn apply_all(
     session: &mut Session<'_>,
     apps: &[CodecoApp],

@@ -1,4 +1,4 @@
-//! `codeco brake`.
+//! `codeco brake`: releases a brake that holds back the replacement of replicas.
 
 use clap::Subcommand;
 use codeco_protocol::ids::ClusterName;
@@ -10,13 +10,15 @@ use crate::session::{Output, Session};
 /// Subcommands of `brake`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BrakeCommand {
-    /// Say that what is missing is gone: the nodes that a cluster's lead misses, or the cluster as a whole where the home
-    /// asked misses it. What waits for them is placed anew. Of autonomous replicas that still run there a second copy
-    /// starts until they are heard again.
+    /// Release the brake of a cluster, so that the replicas it holds back are placed again.
+    ///
+    /// This confirms that the nodes missing from the cluster are gone, or that the whole cluster is gone if
+    /// the queried home has lost contact with it. Autonomous replicas that still run there will run twice
+    /// until contact is restored.
     Release {
-        /// The cluster.
+        /// Name of the cluster.
         cluster: String,
-        /// How to print.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },

@@ -1,4 +1,4 @@
-//! `codeco certs`, `codeco cert` and `codeco ca`.
+//! `codeco certs`, `codeco cert` and `codeco ca`: certificates, revocation and the certificate authority.
 
 use clap::{Args, Subcommand};
 use codeco_hub::api::RevokeRequest;
@@ -11,7 +11,7 @@ use crate::session::{Output, Session};
 /// Arguments of `certs`.
 #[derive(Debug, Args)]
 pub(crate) struct CertsArgs {
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -25,18 +25,20 @@ impl CertsArgs {
 /// Subcommands of `cert`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertCommand {
-    /// Revoke a member, with all it has certified, or one certificate. Its connections end, nothing of it is renewed,
-    /// and the authority says so to every member. There is no way back: a node comes back with a new join token.
+    /// Revoke a single certificate, or a member and all the certificates it has issued.
+    ///
+    /// Its connections are closed, its certificates are not renewed, and the authority notifies every member.
+    /// This cannot be undone: a revoked node needs a new join token to rejoin.
     Revoke(RevokeArgs),
 }
 
 /// Arguments of `cert revoke`.
 #[derive(Debug, Args)]
 pub(crate) struct RevokeArgs {
-    /// A node as CLUSTER/NODE, a member's id, or a serial number.
+    /// Node (CLUSTER/NODE), member id, or certificate serial number to revoke.
     #[arg(value_name = "NODE|SERIAL")]
     target: String,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -63,17 +65,19 @@ impl CertCommand {
 /// Subcommands of `ca`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CaCommand {
-    /// The authority, and how far a hand-over to another one has come.
+    /// Show the certificate authority and the progress of a rotation.
     Status(CaArgs),
-    /// Hand over to a new authority: it is made known to all, then all get new certificates, then the old one is
-    /// dropped. Each step waits for every member; no connection ends.
+    /// Rotate the certificate authority.
+    ///
+    /// The new authority is announced to all members, then all members get new certificates, and then the old
+    /// authority is dropped. Each step waits for every member. No connection is interrupted.
     Rotate(CaArgs),
 }
 
-/// Arguments of both.
+/// Arguments of `ca status` and `ca rotate`.
 #[derive(Debug, Args)]
 pub(crate) struct CaArgs {
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -84,7 +88,8 @@ impl CaCommand {
             Self::Status(args) => (args, session.client()?.ca()?),
             Self::Rotate(args) => {
                 let ca = session.client()?.rotate_ca()?;
-                // This context goes on to believe the hub once its certificate is the successor's.
+                // Keep this context trusting the hub once the hub presents a certificate from the new
+                // authority.
                 session.trust(&ca.certificates)?;
                 (args, ca)
             }

@@ -1,4 +1,4 @@
-//! `codeco cluster`.
+//! `codeco cluster`: declares a cluster lost, or removes it.
 
 use clap::Subcommand;
 use codeco_protocol::ids::ClusterName;
@@ -10,18 +10,21 @@ use crate::session::{Output, Session};
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Say that nothing runs in a cluster any more: its replicas may start elsewhere at once. Said of the applications whose
-    /// home answers; of a cluster that still runs them it is a lie that lets replicas run twice.
+    /// Declare a cluster lost, so that its replicas can start elsewhere immediately.
+    ///
+    /// This affects the applications whose home responds. Use it only if nothing runs in the cluster any
+    /// more; otherwise replicas can run twice.
     Lost {
-        /// Its name.
+        /// Name of the cluster.
         cluster: String,
-        /// How to print.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Remove a cluster that is gone for good: it counts as lost, and its nodes are forgotten. Refused while one answers.
+    /// Remove a cluster permanently: declare it lost and forget its nodes. Refused while any of its nodes
+    /// responds.
     Forget {
-        /// Its name.
+        /// Name of the cluster.
         cluster: String,
     },
 }

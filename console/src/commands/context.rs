@@ -1,4 +1,4 @@
-//! `codeco context`.
+//! `codeco context`: lists, adds and selects contexts.
 
 use std::path::{Path, PathBuf};
 
@@ -14,52 +14,52 @@ use crate::failure::{ExitClass, Failure};
 use crate::render::{Cell, Column, Fields, Table, Width};
 use crate::session::{Output, Session};
 
-/// Longest file read, in bytes.
+/// Maximum size of an access file or token file, in bytes.
 const TEXT_LEN_MAX: usize = 64 << 10;
 
 /// Subcommands of `context`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextCommand {
-    /// All contexts.
+    /// List all contexts.
     List {
-        /// How to print.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Make a context the one in use.
+    /// Switch to a context.
     Use {
-        /// Its name.
+        /// Name of the context.
         name: String,
     },
-    /// Take a hub's `admin.json`, or the like, as a context, and use it.
+    /// Create a context from an access file, such as a hub's `admin.json`, and switch to it.
     Import {
-        /// JSON file with server, ca and token; the hub writes one, admin.json, into its state at its first start, and
-        /// prints it with --print-access. - is standard input.
+        /// JSON file with the fields server, ca and token, or - for standard input. The hub writes such a
+        /// file, admin.json, to its state directory on first start, and prints it with --print-access.
         file: PathBuf,
         /// Name of the context.
         #[arg(long, default_value = "hub")]
         name: String,
-        /// Where the hub is reached from here, in place of what the file says.
+        /// URL of the hub as reached from this machine. Overrides the server in the file.
         #[arg(long, value_name = "https://HOST:PORT")]
         server: Option<String>,
     },
-    /// Add a context for the same hub as the one in use, with another token, and use it.
+    /// Add a context for the current hub with a different token, and switch to it.
     Add {
-        /// Its name.
+        /// Name of the new context.
         name: String,
-        /// File with the token, such as `codeco token create --api` prints; - is standard input.
+        /// File with the token, as printed by `codeco token create --api`, or - for standard input.
         #[arg(long, value_name = "FILE", default_value = "-")]
         token: PathBuf,
     },
-    /// The context in use.
+    /// Show the current context.
     Show {
-        /// How to print.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
 }
 
-/// A context without its token: that is never shown.
+/// A context as it is printed. The token is never shown.
 #[derive(Serialize)]
 struct Shown {
     name: String,
@@ -126,7 +126,7 @@ impl ContextCommand {
     }
 }
 
-/// Keeps a context that can be used, and uses it.
+/// Validates a context, saves it and switches to it.
 fn add(context: Context, session: &mut Session<'_>) -> Result<(), Failure> {
     if context.token.is_empty() {
         let failure = Failure::new(ExitClass::Error, codes::CONTEXTS, "there is no token in what was given");

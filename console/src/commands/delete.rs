@@ -1,4 +1,4 @@
-//! `codeco delete`.
+//! `codeco delete`: deletes applications.
 
 use std::path::PathBuf;
 
@@ -15,10 +15,10 @@ use crate::session::Session;
 /// Arguments of `delete`.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {
-    /// app/NAME or app NAME.
+    /// Application to delete: app/NAME or app NAME.
     #[arg(num_args = 0..=2, required_unless_present = "files", conflicts_with = "files", value_name = "app/NAME")]
     object: Vec<String>,
-    /// Delete the applications of these files instead.
+    /// Delete the applications defined in these files instead.
     #[arg(short, long = "filename", value_name = "FILE|-|DIR")]
     files: Vec<PathBuf>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `codeco describe`.
+//! `codeco describe`: shows the details of one object.
 
 use clap::Args;
 use codeco_hub::fleet::Filter;
@@ -18,13 +18,13 @@ use crate::render::numbers::{age, since};
 use crate::render::{self, Fields, Row, Width, clean};
 use crate::session::Session;
 
-/// Events shown of one object.
+/// Maximum number of events shown for one object.
 const EVENTS_SHOWN: usize = 20;
 
 /// Arguments of `describe`.
 #[derive(Debug, Args)]
 pub(crate) struct DescribeArgs {
-    /// app/NAME, replica/APP/SERVICE-INDEX, node/NAME or cluster/NAME.
+    /// Object to describe: app/NAME, replica/APP/SERVICE-INDEX, node/NAME or cluster/NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND/NAME")]
     object: Vec<String>,
     #[command(flatten)]
@@ -192,7 +192,8 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
         .with("Energy", energy(&app.energy))
 }
 
-/// With where the figures are from, and who has none: `at least 12.3 kJ (10.1 kJ kepler, 2.2 kJ curve; unknown on c/n)`.
+/// Formats energy use with its sources and the nodes that have no data:
+/// `at least 12.3 kJ (10.1 kJ kepler, 2.2 kJ curve; unknown on c/n)`.
 fn energy(energy: &EnergyView) -> String {
     let used = energy.used.iter().map(|used| format!("{} {}", used.microjoules, used.source));
     let mut told = vec![used.collect::<Vec<_>>().join(", ")];
@@ -263,7 +264,7 @@ fn cluster_fields(cluster: &ClusterView) -> Fields {
         .with("Seen", format!("{} ago", age(cluster.age_ms)))
 }
 
-/// Every fact with where it comes from and how old it may be.
+/// Renders each fact with its source and maximum age.
 fn facts(facts: &[FactView]) -> String {
     if facts.is_empty() {
         return "\nFacts: none heard yet\n".to_owned();

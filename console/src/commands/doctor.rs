@@ -1,4 +1,4 @@
-//! `codeco doctor`.
+//! `codeco doctor`: runs health checks on the members and on this machine.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -14,26 +14,27 @@ use crate::object::checked;
 use crate::render::{self, Width, clean};
 use crate::session::{Output, Session};
 
-/// Who checks on the machine of the command.
+/// Member name shown for the checks that run on this machine.
 const HERE: &str = "here";
-/// How long a hub has to answer a datagram.
+/// Timeout for a hub's reply to a UDP probe.
 const UDP_WITHIN: Duration = Duration::from_millis(1_500);
-/// A clock that is off by more than this is a warning.
+/// Clock skew above this value is reported as a warning.
 const SKEW_MS: u64 = 1_000;
 
 /// Arguments of `doctor`.
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
-    /// Only members of this cluster.
+    /// Check only the members of this cluster.
     #[arg(long)]
     cluster: Option<String>,
-    /// Only this node.
+    /// Check only this node.
     #[arg(long)]
     node: Option<String>,
-    /// UDP addresses of hubs to reach from here, besides those that the fleet names; with these, no context is needed.
+    /// UDP address of a hub to probe from this machine, in addition to the hubs that the fleet reports. With
+    /// this option, no context is needed.
     #[arg(long = "hub", value_name = "ADDRESS")]
     hubs: Vec<SocketAddr>,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -58,7 +59,7 @@ impl DoctorArgs {
             check.member = HERE.to_owned();
             view.checks.push(check);
         }
-        // Who does not answer ails, too.
+        // A member that does not respond counts as a failed check.
         let silent = view.warnings.iter().map(|warning| {
             let mut check =
                 CheckView::new("answer", Verdict::Failed, "asked it to look after itself", warning.clone())
@@ -76,12 +77,12 @@ impl DoctorArgs {
         Ok(())
     }
 
-    /// What the fleet says of itself; where nobody answers, that is a finding.
+    /// Fetches the results of the fleet's self-checks. An unreachable API becomes a failed check.
     fn ask(&self, session: &Session<'_>, filter: &Filter) -> Result<DoctorView, Failure> {
         let nobody = |checks| DoctorView { now: now(), hubs: Vec::new(), checks, warnings: Vec::new() };
         let client = match session.client() {
             Ok(client) => client,
-            // There is something to check without.
+            // The `--hub` addresses can be checked without a context.
             Err(_) if !self.hubs.is_empty() => return Ok(nobody(Vec::new())),
             Err(failure) => return Err(failure),
         };
@@ -128,7 +129,7 @@ impl DoctorArgs {
     }
 }
 
-/// The clock of this machine against that of whom it has asked, who answered in between.
+/// Compares the server's clock with this machine's, read `before` and `after` the request.
 fn clock(theirs: u64, before: u64, after: u64) -> CheckView {
     let off = theirs.saturating_sub(after).max(before.saturating_sub(theirs));
     let verdict = if off > SKEW_MS { Verdict::Warning } else { Verdict::Ok };

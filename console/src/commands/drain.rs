@@ -1,4 +1,4 @@
-//! `codeco drain`, `cordon` and `uncordon`.
+//! `codeco drain`, `cordon` and `uncordon`: maintenance of nodes and clusters.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +13,10 @@ use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::session::{Output, Session};
 
-/// Pause between two looks at what is left.
+/// Interval between polls for the remaining replicas.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// What is meant: a node or a cluster.
+/// The node or cluster that the command acts on.
 #[derive(Debug, Clone)]
 enum Place {
     Node(ClusterName, NodeName),
@@ -35,10 +35,10 @@ impl std::fmt::Display for Place {
 /// Arguments of `cordon` and `uncordon`.
 #[derive(Debug, Args)]
 pub(crate) struct PlaceArgs {
-    /// [node/]CLUSTER/NODE, or cluster/CLUSTER (`uncordon` only).
+    /// Node as [node/]CLUSTER/NODE. `uncordon` also accepts cluster/CLUSTER.
     #[arg(value_name = "NODE|CLUSTER")]
     place: String,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -46,18 +46,18 @@ pub(crate) struct PlaceArgs {
 /// Arguments of `drain`.
 #[derive(Debug, Args)]
 pub(crate) struct DrainArgs {
-    /// [node/]CLUSTER/NODE, or cluster/CLUSTER.
+    /// Node or cluster to drain: [node/]CLUSTER/NODE or cluster/CLUSTER.
     #[arg(value_name = "NODE|CLUSTER")]
     place: String,
-    /// Give up waiting after so many seconds; the drain goes on.
+    /// Seconds to wait for the drain to finish. The drain continues after a timeout.
     #[arg(long, default_value_t = 300)]
     timeout: u64,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
 
-/// What became of it, for programs.
+/// Result of the command, for JSON and YAML output.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Outcome {
@@ -136,7 +136,7 @@ fn word(upkeep: UpkeepWish) -> &'static str {
     }
 }
 
-/// Replicas that are at the place.
+/// Returns the replicas that are still on the node or in the cluster.
 fn left(client: &Client, place: &Place) -> Result<Vec<ReplicaView>, Failure> {
     let mut rows = client.list::<ReplicaView>("replicas", &Filter::default())?.items;
     rows.retain(|row| match place {
@@ -156,7 +156,7 @@ fn set(client: &Client, place: &Place, upkeep: UpkeepWish) -> Result<(), Failure
     }
 }
 
-/// The one node or cluster of that name.
+/// Resolves a name to exactly one node or cluster.
 fn find(client: &Client, name: &str) -> Result<Place, Failure> {
     if let Some(wanted) = name.strip_prefix("cluster/") {
         let clusters = client.list::<ClusterView>("clusters", &Filter::default())?.items;

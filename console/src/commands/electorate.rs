@@ -1,4 +1,4 @@
-//! `codeco electorate`.
+//! `codeco electorate`: recovers a cluster that has lost the majority of its voters.
 
 use clap::{Args, Subcommand};
 use codeco_hub::api::ElectorateRequest;
@@ -11,25 +11,27 @@ use crate::session::{Output, Session};
 /// Subcommands of `electorate`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ElectorateCommand {
-    /// Have one node vote alone in its cluster, because the majority of its voters is lost for good. Dangerous: if the
-    /// others are only cut off, the cluster has two leads until they hear of it, and a replica may run twice.
+    /// Make one node the only voter of a cluster that has permanently lost the majority of its voters.
+    ///
+    /// Dangerous: if the other voters are only disconnected, the cluster has two leads until they learn of
+    /// the change, and a replica can run twice.
     Replace(ReplaceArgs),
 }
 
 /// Arguments of `electorate replace`.
 #[derive(Debug, Args)]
 pub(crate) struct ReplaceArgs {
-    /// The cluster.
+    /// Name of the cluster.
     cluster: ClusterName,
-    /// The node that votes alone from now on: best the voter whose journal is the newest.
+    /// Node that becomes the only voter. Prefer the voter with the most recent journal.
     #[arg(long = "with", value_name = "NODE")]
     node: NodeName,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
 
-/// What was done, for programs.
+/// Result of the command, for JSON and YAML output.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Outcome {

@@ -1,4 +1,4 @@
-//! `codeco exec`.
+//! `codeco exec`: runs a command in a replica.
 
 use clap::Args;
 use codeco_protocol::api::{ExecStep, codes};
@@ -12,7 +12,8 @@ use crate::session::Session;
 pub(crate) struct ExecArgs {
     #[command(flatten)]
     replica: ReplicaArg,
-    /// Program and arguments. It runs beside the first container's program, without input or terminal; its exit code is passed on.
+    /// Command and its arguments. It runs in the replica's first container, without standard input or a
+    /// terminal. `codeco` exits with the command's exit code.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! `codeco explain`.
+//! `codeco explain`: shows the placement decisions of an application.
 
 use std::collections::BTreeSet;
 
@@ -17,22 +17,22 @@ use crate::session::{Output, Session};
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
 pub(crate) struct ExplainArgs {
-    /// app/NAME or app NAME.
+    /// Application to explain: app/NAME or app NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
     object: Vec<String>,
-    /// Only of this service, with all scores.
+    /// Show only this service, with all scores.
     #[arg(long)]
     service: Option<String>,
-    /// Only of this copy, with all scores.
+    /// Show only the replica with this index, with all scores.
     #[arg(long)]
     index: Option<u32>,
-    /// Say why it is not on this node or in this cluster.
+    /// Explain why this node or cluster was not chosen.
     #[arg(long, value_name = "node/NAME|cluster/NAME")]
     why_not: Option<String>,
-    /// Also decisions that later ones have replaced.
+    /// Include decisions that have been superseded.
     #[arg(long)]
     all: bool,
-    /// The form of the output; `wide` has all scores of all replicas.
+    /// Output format. `wide` shows all scores of all replicas.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
     #[command(flatten)]
@@ -50,7 +50,7 @@ impl ExplainArgs {
         list.items.retain(|d| self.index.is_none_or(|index| index == d.index));
         let (mut later, mut present) = (Vec::new(), String::new());
         if !self.all {
-            // A member that cannot say what runs can still say what was decided last.
+            // A member that cannot list the replicas can still report the latest decisions.
             let replicas = client
                 .list::<ReplicaView>("replicas", &filter)
                 .ok()
@@ -61,7 +61,8 @@ impl ExplainArgs {
                     .retain(|r| self.service.as_deref().is_none_or(|service| service == r.service.as_str()));
                 replicas.retain(|r| self.index.is_none_or(|index| index == r.index));
                 replicas.retain(|r| r.app.as_str() == name);
-                // Decisions outlive their replicas, and an application of the same name.
+                // Decisions outlive their replicas, and may belong to an earlier application of the same
+                // name.
                 let known: BTreeSet<_> = replicas.iter().map(|r| (&r.service, r.index)).collect();
                 list.items.retain(|d| known.contains(&(&d.service, d.index)));
             }
@@ -104,8 +105,10 @@ impl ExplainArgs {
     }
 }
 
-/// The decision by which each replica is where it is, or the newest one of a replica that is nowhere: at each level,
-/// clusters before nodes. And the newest after it, of which nothing has come.
+/// Returns two lists, with one decision per replica and level (clusters before nodes).
+///
+/// The first holds the decision that put the replica where it is, or the newest decision if it is not placed.
+/// The second holds the newest later decision, which had no effect.
 fn in_force(
     mut decisions: Vec<DecisionView>,
     replicas: &[ReplicaView],
@@ -125,12 +128,13 @@ fn in_force(
     (current, later)
 }
 
-/// Whether two decisions are of the same replica, at the same level.
+/// Returns `true` if both decisions concern the same replica at the same level.
 fn is_alike(a: &DecisionView, b: &DecisionView) -> bool {
     a.service == b.service && a.index == b.index && a.level == b.level
 }
 
-/// Whether a copy is where a decision has put it. One that is lost is nowhere: what counts then is what was decided since.
+/// Returns `true` if the replica is where the decision put it. A lost replica counts as not placed, so later
+/// decisions apply to it.
 fn runs_by(replica: &ReplicaView, decision: &DecisionView) -> bool {
     let is_its = replica.service == decision.service && replica.index == decision.index;
     is_its
@@ -159,7 +163,7 @@ fn explain_why_not(
             let node: NodeView = one_called(client, kind, &name)?;
             (DecisionLevel::Node, format!("{}/{}", node.cluster, node.name), Some(node.cluster.to_string()))
         }
-        // Decisions may tell of clusters that are not there any more.
+        // Decisions may refer to clusters that no longer exist.
         _ => (DecisionLevel::Cluster, name, None),
     };
     for decision in list.items.iter().filter(|d| d.level == level) {
@@ -177,7 +181,7 @@ fn explain_why_not(
     Ok(())
 }
 
-/// A node is not looked at when its cluster lost.
+/// Explains that a node was not considered because its cluster was not chosen.
 fn not_in_its_cluster(node: &str, cluster: &str, decision: &DecisionView) -> Option<String> {
     if decision.chosen.as_deref() == Some(cluster) {
         return None;

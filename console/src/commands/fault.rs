@@ -1,4 +1,4 @@
-//! `codeco fault`.
+//! `codeco fault`: injects faults for testing.
 
 use clap::{Args, Subcommand};
 use codeco_hub::api::{FaultPeers, FaultRequest, FaultWish, PanicRequest};
@@ -14,88 +14,89 @@ use crate::session::Session;
 /// Subcommands of `fault`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum FaultCommand {
-    /// Make an actor panic. Only where the member allows faults.
+    /// Make an actor panic. The member must allow fault injection.
     Panic {
-        /// actor/NAME, or just its NAME.
+        /// Actor to crash: actor/NAME or NAME.
         #[arg(num_args = 1..=2, required = true, value_name = "actor/NAME")]
         object: Vec<String>,
-        /// Member in whose process it lives.
+        /// Member that runs the actor.
         #[arg(long)]
         member: String,
-        /// At how many messages in a row.
+        /// Number of consecutive messages on which the actor panics.
         #[arg(long, default_value_t = 1)]
         times: u32,
     },
-    /// Cut members off: no packet comes in or goes out.
+    /// Partition members from the network: drop all incoming and outgoing packets.
     Partition {
         #[command(flatten)]
         network: NetworkArgs,
-        /// Cut one direction only.
+        /// Drop packets in this direction only.
         #[arg(long, value_enum)]
         only: Option<Direction>,
     },
-    /// Have packets of members arrive late.
+    /// Delay the packets of members.
     Delay {
         #[command(flatten)]
         network: NetworkArgs,
-        /// By how much, such as 50ms or 1s.
+        /// Delay to add, such as 50ms or 1s.
         #[arg(long, value_parser = micros, value_name = "TIME")]
         by: u64,
-        /// And by up to this much more, so that packets overtake each other.
+        /// Maximum random delay to add on top, which reorders packets.
         #[arg(long, value_parser = micros, value_name = "TIME", default_value = "0ms")]
         jitter: u64,
     },
-    /// Have packets of members lost.
+    /// Drop a share of the packets of members.
     Loss {
         #[command(flatten)]
         network: NetworkArgs,
-        /// How many, such as 10% or 0.5%.
+        /// Share of packets to drop, such as 10% or 0.5%.
         #[arg(long, value_parser = share, value_name = "PERCENT")]
         share: u32,
     },
-    /// Stop the process of a member, as by SIGSTOP, for a while.
+    /// Pause a member's process for a while, as SIGSTOP does.
     Pause {
-        /// CLUSTER/NODE, cluster/CLUSTER for all of its nodes, or a hub.
+        /// Member to pause: CLUSTER/NODE, a hub, or cluster/CLUSTER for all nodes of a cluster.
         target: String,
-        /// For how long, such as 30s.
+        /// Duration of the pause, such as 30s.
         #[arg(long = "for", value_parser = seconds, value_name = "TIME", default_value = "30s")]
         life: u64,
     },
-    /// Kill the process of a member, as by SIGKILL.
+    /// Kill a member's process, as SIGKILL does.
     Kill {
-        /// CLUSTER/NODE, cluster/CLUSTER for all of its nodes, or a hub.
+        /// Member to kill: CLUSTER/NODE, a hub, or cluster/CLUSTER for all nodes of a cluster.
         target: String,
     },
-    /// End all bad treatment of packets at members.
+    /// Remove all network faults from members.
     Heal {
-        /// CLUSTER/NODE, cluster/CLUSTER for all of its nodes, or a hub.
+        /// Member to heal: CLUSTER/NODE, a hub, or cluster/CLUSTER for all nodes of a cluster.
         target: String,
     },
 }
 
-/// Whose network, towards whom, how long.
+/// Arguments shared by the network faults: target, peers and duration.
 #[derive(Debug, Args)]
 pub(crate) struct NetworkArgs {
-    /// CLUSTER/NODE, cluster/CLUSTER for all of its nodes, or a hub.
+    /// Member to affect: CLUSTER/NODE, a hub, or cluster/CLUSTER for all nodes of a cluster.
     target: String,
-    /// Between it and these members only: CLUSTER/NODE, or hubs [default: everybody; for a cluster, all others].
+    /// Affect only the traffic between the target and these members (CLUSTER/NODE or hubs) [default: all
+    /// members; for a cluster, all members outside it].
     #[arg(long, value_delimiter = ',', value_name = "MEMBER")]
     from: Vec<String>,
-    /// It ends by itself after so long, such as 90s or 5m.
+    /// Duration of the fault, such as 90s or 5m.
     #[arg(long = "for", value_parser = seconds, value_name = "TIME", default_value = "60s")]
     life: u64,
 }
 
-/// Which packets.
+/// Direction of the affected packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Direction {
-    /// Those that come in.
+    /// Incoming packets.
     Inbound,
-    /// Those that go out.
+    /// Outgoing packets.
     Outbound,
 }
 
-/// What happens to packets.
+/// The impairment applied to packets.
 #[derive(Debug, Clone, Copy, Default)]
 struct Treatment {
     inbound: bool,
@@ -152,8 +153,8 @@ impl NetworkArgs {
     }
 }
 
-/// Injects into every member that is meant. All are tried: a cluster that is half cut off must not stay so for want of
-/// an answer of one.
+/// Injects a fault into every targeted member. Continues after an error, so that one unresponsive member does
+/// not leave a cluster half partitioned.
 fn inject(
     session: &mut Session<'_>,
     target: &str,
@@ -177,7 +178,7 @@ fn inject(
     failed.map_or(Ok(()), Err)
 }
 
-/// The members meant, and whether they are a whole cluster.
+/// Returns the targeted members, and `true` if the target is a whole cluster.
 fn members(client: &Client, target: &str) -> Result<(Vec<String>, bool), Failure> {
     let Some(cluster) = target.strip_prefix("cluster/") else {
         return Ok((vec![target.strip_prefix("node/").unwrap_or(target).to_owned()], false));
@@ -199,7 +200,7 @@ fn whole(seconds: u64) -> Result<u32, Failure> {
     u32::try_from(seconds).map_err(|_| Failure::usage(format!("--for: {seconds} s is too long")))
 }
 
-/// A short span of time in microseconds: `50ms`, `1s`, `300us`.
+/// Parses a short duration such as `50ms`, `1s` or `300us` into microseconds.
 fn micros(text: &str) -> Result<u64, String> {
     let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (digits, unit) = text.split_at(split);
@@ -213,7 +214,7 @@ fn micros(text: &str) -> Result<u64, String> {
     value.ok_or_else(|| format!("{text:?} is no span of time: expected such as 50ms, 1s or 300us"))
 }
 
-/// A share, in millionths: `10%`, `0.5%`.
+/// Parses a percentage such as `10%` or `0.5%` into parts per million.
 fn share(text: &str) -> Result<u32, String> {
     let percent = text.strip_suffix('%').and_then(|number| number.parse::<f64>().ok());
     let percent = percent.filter(|percent| (0.0..=100.0).contains(percent));
@@ -224,7 +225,7 @@ fn share(text: &str) -> Result<u32, String> {
 }
 
 fn panic(session: &mut Session<'_>, object: &[String], member: String, times: u32) -> Result<(), Failure> {
-    // Only actors can be meant, so their bare name will do.
+    // The object is always an actor, so a bare name is accepted.
     let actor = match object {
         [word] if Kind::parse(word.split('/').next().unwrap_or(word)).is_err() => word.clone(),
         words => name_of(words, Kind::Actor)?,

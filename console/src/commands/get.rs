@@ -1,4 +1,4 @@
-//! `codeco get`.
+//! `codeco get`: lists objects.
 
 use std::time::Duration;
 
@@ -19,10 +19,10 @@ use crate::render::numbers::seconds;
 use crate::render::{self, Row, Width};
 use crate::session::{Output, Session};
 
-/// Pause between two looks of `--watch`.
+/// Poll interval of `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 
-/// The usual forms of output, and manifests.
+/// Output formats of `get`: the common ones, plus manifests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     Usual(Output),
@@ -48,47 +48,48 @@ impl ValueEnum for Format {
 /// Arguments of `get`.
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
-    /// apps, replicas, nodes, clusters, events, decisions, actors, links, certs or models; then a name, if only one is
-    /// wanted.
+    /// Kind of object, optionally followed by a name: apps, replicas, nodes, clusters, events, decisions,
+    /// actors, links, certs or models.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND [NAME]")]
     object: Vec<String>,
     /// Namespace of the applications.
     #[arg(short = 'n', long, default_value = NAMESPACE_DEFAULT)]
     namespace: String,
-    /// Applications of all namespaces.
+    /// List objects in all namespaces.
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Only of this cluster.
+    /// Show only objects of this cluster.
     #[arg(long)]
     cluster: Option<String>,
-    /// Only of this node.
+    /// Show only objects of this node.
     #[arg(long)]
     node: Option<String>,
-    /// Only of this application.
+    /// Show only objects of this application.
     #[arg(long)]
     app: Option<String>,
-    /// Only decisions about this replica: [APP/]SERVICE-INDEX.
+    /// Show only decisions about this replica: [APP/]SERVICE-INDEX.
     #[arg(long)]
     replica: Option<String>,
-    /// Only events and decisions of so long ago, such as 90s, 30m or 2h.
+    /// Show only events and decisions newer than this, such as 90s, 30m or 2h.
     #[arg(long, value_parser = seconds, value_name = "TIME")]
     since: Option<u64>,
-    /// Only nodes with such labels or facts, as kubectl has it: zone=a,tier!=test,disk in (ssd,nvme),!old,fact/os.
+    /// Filter nodes by labels or facts, in kubectl's selector syntax: zone=a,tier!=test,disk in
+    /// (ssd,nvme),!old,fact/os.
     #[arg(short = 'l', long)]
     selector: Option<String>,
-    /// At most so many, the newest.
+    /// Maximum number of objects to show. The newest are kept.
     #[arg(long)]
     limit: Option<u32>,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
-    /// Go on, and print what changes.
+    /// Keep running and print changes.
     #[arg(short, long)]
     watch: bool,
 }
 
 impl GetArgs {
-    /// `get certs`.
+    /// Returns the arguments equivalent to `get certs`.
     pub(super) fn certs(output: Output) -> Self {
         Self {
             object: vec!["certs".to_owned()],
@@ -140,7 +141,7 @@ impl GetArgs {
         only(self.selector.is_some(), "selector", &[Kind::Node])?;
         only(self.replica.is_some(), "replica", &[Kind::Decision])?;
         only(self.since.is_some(), "since", &[Kind::Event, Kind::Decision])?;
-        // What is wrong with it is told before anybody is asked.
+        // Report an invalid selector before any request is sent.
         let selector = self.selector.as_deref().map(checked::<Selector>).transpose()?;
         let namespaced = kind.namespaced() && !self.all_namespaces;
         Ok(Filter {
@@ -195,7 +196,7 @@ impl GetArgs {
         }
     }
 
-    /// Prints rows that are new or changed, until somebody stops it. A hub that is away for a while is told once.
+    /// Prints new and changed rows until interrupted. An unreachable hub is reported once per outage.
     fn watch<R: Row>(
         &self,
         session: &mut Session<'_>,

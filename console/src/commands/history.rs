@@ -1,4 +1,4 @@
-//! `codeco history` and `codeco rollback`.
+//! `codeco history` and `codeco rollback`: the revisions of an application.
 
 use clap::Args;
 use codeco_protocol::api::{RevisionView, differences, load_manifests};
@@ -15,7 +15,7 @@ use crate::session::{Output, Session};
 pub(crate) struct HistoryArgs {
     #[command(flatten)]
     app: AppArg,
-    /// The form of the output; json and yaml have the whole manifests.
+    /// Output format. json and yaml include the full manifests.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -48,7 +48,7 @@ impl HistoryArgs {
 pub(crate) struct RollbackArgs {
     #[command(flatten)]
     app: AppArg,
-    /// A generation that `codeco history` lists [default: the one before the present one].
+    /// Generation to roll back to, as listed by `codeco history` [default: the previous generation].
     #[arg(long, value_name = "GENERATION")]
     to: Option<u64>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `codeco logs`.
+//! `codeco logs`: prints or follows the log of a replica.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::session::Session;
 
-/// Pause between two looks at a log that is followed.
+/// Poll interval of `--follow`.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Arguments of `logs`.
@@ -19,13 +19,13 @@ const LOOK: Duration = Duration::from_millis(500);
 pub(crate) struct LogsArgs {
     #[command(flatten)]
     replica: ReplicaArg,
-    /// The container; the first if absent.
+    /// Name of the container [default: the first container].
     #[arg(short, long)]
     container: Option<String>,
-    /// At most so many bytes from the end.
+    /// Maximum number of bytes to show from the end of the log.
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 10)]
     tail: u32,
-    /// Go on printing, also when the replica moves, until Ctrl-C or the end of the application.
+    /// Stream the log, even when the replica moves, until Ctrl-C or until the application is deleted.
     #[arg(short, long)]
     follow: bool,
 }
@@ -66,7 +66,7 @@ fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Resul
     }
 }
 
-/// A replica between two nodes, or a member that does not answer.
+/// Returns `true` for a temporary failure: the replica is moving between nodes, or a member does not respond.
 fn may_pass(failure: &Failure) -> bool {
     matches!(failure.class, ExitClass::NotFound | ExitClass::Unreachable | ExitClass::Timeout)
         || failure.body.code == codes::NODE_UNREACHABLE.word()

@@ -1,4 +1,4 @@
-//! Manifests from files, folders and standard input, all checked before the first is used.
+//! Loads manifests from files, directories and standard input. All are validated before any is used.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,10 +13,10 @@ use serde::Serialize;
 use crate::failure::{ExitClass, Failure};
 use crate::session::Session;
 
-/// Most applications of one call, and so most files.
+/// Maximum number of applications, and therefore of files, in one command.
 const APPS_MAX: usize = FILE_DOCUMENTS_MAX;
 
-/// Reads and checks every file.
+/// Reads and validates every file.
 pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<CodecoApp>, Failure> {
     let files = paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat();
     let (mut all, mut errors) = (Vec::new(), Vec::new());
@@ -36,7 +36,7 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<V
         for app in apps.map_err(|more| errors.extend(more)).unwrap_or_default() {
             match first_in.insert((app.metadata.namespace.clone(), app.metadata.name.clone()), file) {
                 None => all.push(app),
-                // A file may be named beside its folder.
+                // The same file may be given both directly and through its directory.
                 Some(_) if all.contains(&app) => {}
                 Some(first) => errors.push(second_time(&name, &app, first)),
             }
@@ -45,7 +45,8 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<V
     if errors.is_empty() { Ok(all) } else { Err(Failure::manifests(errors)) }
 }
 
-/// One application as it is sent. Each has a request of its own, so that no limit of a request reaches a file.
+/// Serializes one application. Each is sent in its own request, so the request size limit does not apply to a
+/// whole file.
 pub(super) fn text_of(manifest: &impl Serialize) -> Result<String, Failure> {
     serde_yaml_ng::to_string(manifest)
         .map_err(|error| Failure::new(ExitClass::Error, codes::OUTPUT, error.to_string()))
@@ -63,7 +64,7 @@ fn second_time(file: &str, app: &CodecoApp, first: &Path) -> ManifestError {
     }
 }
 
-/// The file itself, or the manifests of a folder in the order of their names.
+/// Returns the file itself or, for a directory, its manifest files sorted by name.
 fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     let name = path.display().to_string();
     if !path.is_dir() {
@@ -71,7 +72,7 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     }
     let is_manifest = |path: &PathBuf| {
         let end = path.extension().and_then(|end| end.to_str()).map(str::to_ascii_lowercase);
-        // macOS writes `._NAME` beside each file on foreign disks.
+        // macOS writes a `._NAME` file beside each file on non-Apple file systems.
         let is_fork = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._"));
         path.is_file() && !is_fork && matches!(end.as_deref(), Some("yaml" | "yml" | "json"))
     };

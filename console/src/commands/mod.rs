@@ -1,4 +1,4 @@
-//! The commands, each in a file.
+//! The client commands, one per file.
 
 mod apply;
 mod brake;
@@ -49,52 +49,53 @@ use crate::session::Session;
 /// Commands that talk to a hub.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Apply the applications of files: create them or change them.
+    /// Create or update applications from manifest files.
     Apply(apply::ApplyArgs),
-    /// Show what applying files would change, and where each replica would go. Nothing is changed.
+    /// Preview the changes that `apply` would make, and where each replica would be placed.
     Plan(plan::PlanArgs),
     /// Change the number of replicas of a service.
     Scale(scale::ScaleArgs),
-    /// Replace the copies of an application one after the other, or run a job again.
+    /// Restart the replicas of an application one at a time, or run a job again.
     Restart(restart::RestartArgs),
-    /// List the last versions of an application, and the fields that each has changed.
+    /// List the recent revisions of an application and the fields changed in each.
     History(history::HistoryArgs),
-    /// Apply an earlier version of an application again.
+    /// Roll an application back to an earlier revision.
     Rollback(history::RollbackArgs),
     /// Run a command in a replica, and print its output.
     Exec(exec::ExecArgs),
-    /// Keep new work away from a node.
+    /// Mark a node as unschedulable.
     Cordon(drain::PlaceArgs),
-    /// Let work come again to a node or a cluster.
+    /// Mark a node or cluster as schedulable again.
     Uncordon(drain::PlaceArgs),
-    /// Move all work off a node or a cluster, and wait until that is done.
+    /// Move all replicas off a node or cluster, and wait until they are gone.
     Drain(drain::DrainArgs),
     /// Delete applications.
     Delete(delete::DeleteArgs),
-    /// Make the hub the home of an application whose home will not return.
+    /// Make the hub the home of an application whose home is permanently lost.
     ///
-    /// Nothing that runs is touched. If the former home is only cut off, both decide, and replicas may run twice.
+    /// Running replicas are not affected. If the former home is only disconnected, both homes make decisions
+    /// and replicas can run twice.
     TakeOver(take_over::TakeOverArgs),
     /// List apps, replicas, nodes, clusters, events, decisions, actors, links, certs or models.
     Get(get::GetArgs),
-    /// Show everything about one app, replica, node or cluster.
+    /// Show the details of an app, replica, node or cluster.
     Describe(describe::DescribeArgs),
-    /// Show the state of each replica, and why it is where it is.
+    /// Show the state of each replica of an application and the reasons for its placement.
     Explain(explain::ExplainArgs),
-    /// Remove nodes that are gone.
+    /// Remove nodes from the fleet.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Look for what keeps a fleet from working: UDP, MTU, clocks, disks, ports, certificates.
+    /// Check the fleet for problems with UDP, MTU, clocks, disks, ports and certificates.
     Doctor(doctor::DoctorArgs),
     /// Print the log of a replica.
     Logs(logs::LogsArgs),
-    /// Make tokens with which nodes and hubs join, and people and programs use the API.
+    /// Create join tokens for nodes and hubs, and API tokens for users and programs.
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Replace the voters of a cluster whose majority is lost for good.
+    /// Replace the voters of a cluster that has permanently lost its majority.
     #[command(subcommand)]
     Electorate(electorate::ElectorateCommand),
-    /// List certificates: whose, until when, from whom, and how they stand.
+    /// List certificates with their subject, expiry, issuer and status.
     Certs(certs::CertsArgs),
     /// Revoke certificates.
     #[command(subcommand)]
@@ -102,31 +103,31 @@ pub(crate) enum Command {
     /// Show or rotate the certificate authority.
     #[command(subcommand)]
     Ca(certs::CaCommand),
-    /// Print the versions of this command and of the hub.
+    /// Print the client and hub versions.
     Version(version::VersionArgs),
-    /// List and choose hubs to talk to.
+    /// Manage contexts, which select the hub and the credentials to use.
     #[command(subcommand)]
     Context(context::ContextCommand),
     /// Declare a cluster lost, or remove it.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Release brakes: say that what is missing is gone.
+    /// Release a brake by confirming that missing nodes or clusters are gone.
     #[command(subcommand)]
     Brake(brake::BrakeCommand),
-    /// Find better places for what runs in clusters, all replicas together, and move them there if told to.
+    /// Find a better overall placement for the replicas in each cluster, and optionally move them.
     Rebalance(rebalance::RebalanceArgs),
-    /// Compare with another scheduler.
+    /// Compare CODECO's placements with those of another scheduler.
     #[command(subcommand)]
     Report(report::ReportCommand),
-    /// Play whole fleets and what goes wrong in them, in virtual time, and check every promise at every step.
+    /// Simulate a fleet and its failures in virtual time, checking all invariants at every step.
     Simulate(simulate::SimulateArgs),
-    /// Cause faults, to see that they are survived.
+    /// Inject faults to test that the fleet survives them.
     #[command(subcommand)]
     Fault(fault::FaultCommand),
 }
 
 impl Command {
-    /// Does it.
+    /// Runs the command.
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         match self {
             Self::Apply(args) => args.run(session),
@@ -164,7 +165,7 @@ impl Command {
     }
 }
 
-/// `-n`.
+/// The `--namespace` option.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct NamespaceArg {
     /// Namespace of the application.
@@ -173,17 +174,17 @@ pub(crate) struct NamespaceArg {
 }
 
 impl NamespaceArg {
-    /// A filter for this namespace, and perhaps for one application.
+    /// Builds a filter for this namespace and, optionally, one application.
     fn filter(&self, app: Option<&str>) -> Result<Filter, Failure> {
         let app = app.map(checked).transpose()?;
         Ok(Filter { namespace: Some(checked(&self.namespace)?), app, ..Filter::default() })
     }
 }
 
-/// One application.
+/// Arguments that name one application.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AppArg {
-    /// app/NAME or app NAME.
+    /// Application: app/NAME or app NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
     object: Vec<String>,
     #[command(flatten)]
@@ -196,7 +197,7 @@ impl AppArg {
     }
 }
 
-/// The object of this name, or why there is not exactly one.
+/// Fetches the object with this name. Fails unless exactly one matches.
 fn one_called<R: Row>(client: &Client, kind: Kind, name: &str) -> Result<R, Failure> {
     let list = client.list::<R>(R::PATH, &Filter::default())?;
     only(list.items.into_iter().filter(|item| item.is_called(name)).collect(), kind, name)

@@ -1,4 +1,4 @@
-//! `codeco node`.
+//! `codeco node`: removes nodes from the fleet.
 
 use std::time::{Duration, Instant};
 
@@ -12,34 +12,38 @@ use crate::failure::{ExitClass, Failure};
 use crate::object::checked;
 use crate::session::{Output, Session};
 
-/// Pause between two attempts to have a node forgotten that has left.
+/// Interval between attempts to forget a node that has left.
 const LOOK: Duration = Duration::from_millis(250);
 
 /// Subcommands of `node`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Have a drained node stop for good: it says good-bye, its agent ends, and it is removed as soon as its lease has been
-    /// waited out. Refused unless it is drained and has nothing left. To stop an agent for a while, as for an upgrade, just
-    /// stop it: it stays a member.
+    /// Stop a drained node and remove it permanently.
+    ///
+    /// The node announces that it is leaving, its agent exits, and it is removed once its lease has expired.
+    /// The request is refused unless the node is drained and empty. To stop an agent temporarily, for example
+    /// for an upgrade, just stop its process: the node remains a member.
     Leave {
-        /// [node/]CLUSTER/NODE.
+        /// Node to remove: [node/]CLUSTER/NODE.
         node: String,
-        /// Give up after so many seconds; what has left is removed by `codeco node forget` then.
+        /// Seconds to wait for the removal. After a timeout, remove the node with `codeco node forget`.
         #[arg(long, default_value_t = 120)]
         timeout: u64,
-        /// How to print.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Remove a node for good that is gone and will not come back. Refused while it answers, and until its lease has been
-    /// waited out.
+    /// Permanently remove a node that is gone and will not return.
+    ///
+    /// The request is refused while the node responds, and until its lease has expired.
     Forget {
-        /// [node/]CLUSTER/NODE.
+        /// Node to remove: [node/]CLUSTER/NODE.
         node: String,
-        /// You know that nothing of it runs any more: do not wait for its lease to end.
+        /// Do not wait for the node's lease to expire. Use only if you are sure that nothing runs on the
+        /// node.
         #[arg(long)]
         force: bool,
-        /// How to print.
+        /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
@@ -76,8 +80,8 @@ fn parts(node: &str) -> Result<(String, ClusterName, NodeName), Failure> {
     Ok((name.to_owned(), checked(cluster)?, checked(short)?))
 }
 
-/// Its process ends, its lease is waited out, and where it led its cluster somebody else is elected: all of that takes
-/// a moment, during which it cannot be forgotten.
+/// Retries `forget` for up to `wait`. A node cannot be forgotten until its process has exited, its lease has
+/// been waited out and, if it was the lead, a new lead has been elected.
 fn forget_in_time(
     client: &Client,
     cluster: &ClusterName,

@@ -1,4 +1,4 @@
-//! `codeco plan`.
+//! `codeco plan`: previews the effect of applying manifests.
 
 use std::path::PathBuf;
 
@@ -13,13 +13,13 @@ use crate::session::{Output, Session};
 /// Arguments of `plan`.
 #[derive(Debug, Args)]
 pub(crate) struct PlanArgs {
-    /// File, folder with .yaml, .yml and .json files, or - for standard input. May be given several times.
+    /// Manifest file, directory of .yaml, .yml and .json files, or - for standard input. Can be repeated.
     #[arg(short, long = "filename", required = true, value_name = "FILE|-|DIR")]
     files: Vec<PathBuf>,
-    /// How to print; `wide` adds the parts of scores.
+    /// Output format. `wide` adds a breakdown of the scores.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
-    /// Exit with 2 if applying would change something, with 0 if not.
+    /// Exit with code 2 if there are changes to apply, and 0 if there are none.
     #[arg(long)]
     detailed_exitcode: bool,
 }

@@ -1,4 +1,4 @@
-//! `codeco rebalance`.
+//! `codeco rebalance`: proposes or makes moves that improve the placement in clusters.
 
 use std::collections::BTreeSet;
 
@@ -17,18 +17,18 @@ use crate::session::{Output, Session};
 /// Arguments of `rebalance`.
 #[derive(Debug, Args)]
 pub(crate) struct RebalanceArgs {
-    /// The clusters; all if none is named.
+    /// Clusters to rebalance [default: all clusters].
     clusters: Vec<String>,
-    /// Only say which moves would be made: what happens without `--apply`, too.
+    /// Only show the moves that would be made. This is the default without `--apply`.
     #[arg(long, conflicts_with = "apply")]
     dry_run: bool,
-    /// Make the moves: each replica serves where it is until its next copy is ready.
+    /// Make the moves. Each replica keeps serving on its old node until its new copy is ready.
     #[arg(long)]
     apply: bool,
-    /// Most moves in each cluster.
+    /// Maximum number of moves per cluster.
     #[arg(long, default_value_t = MOVES_DEFAULT)]
     moves: u32,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -46,7 +46,7 @@ impl RebalanceArgs {
         let mut found = Vec::new();
         for cluster in &clusters {
             let plan = client.rebalance(cluster, self.moves, self.apply)?;
-            // What has begun is told, also if the next cluster does not answer.
+            // Print each result at once, so that started moves are reported even if the next cluster fails.
             if self.output.yaml().is_none() {
                 print(session, &plan)?;
             }

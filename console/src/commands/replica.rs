@@ -1,4 +1,4 @@
-//! One replica, as commands take it.
+//! Parses the command-line arguments that name one replica.
 
 use clap::Args;
 use codeco_hub::fleet::ReplicaName;
@@ -10,10 +10,11 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::object::{Kind, name_of};
 
-/// The words that name it, and `-n`.
+/// Arguments that name one replica and its namespace.
 #[derive(Debug, Args)]
 pub(crate) struct ReplicaArg {
-    /// APP/SERVICE-INDEX as `codeco get replicas` shows it, or app/NAME SERVICE; without -INDEX copy 0 is meant, without SERVICE the only one.
+    /// Replica: APP/SERVICE-INDEX as shown by `codeco get replicas`, or app/NAME SERVICE. Without -INDEX, the
+    /// first replica (index 0) is used. SERVICE can be omitted if the application has only one.
     #[arg(num_args = 1..=3, required = true, value_name = "REPLICA")]
     object: Vec<String>,
     #[command(flatten)]
@@ -48,7 +49,8 @@ impl ReplicaArg {
     }
 }
 
-/// Application and copy in any spelling: `web/edge-2`, `replica/web/edge-2`, `app/web edge-2`, `app web edge-2`.
+/// Splits the arguments into application and `SERVICE-INDEX`. Accepts `web/edge-2`, `replica/web/edge-2`,
+/// `app/web edge-2` and `app web edge-2`.
 fn replica_of(words: &[String]) -> Result<(String, Option<String>), Failure> {
     let in_one = match words {
         [word] => Some(word.as_str()),
@@ -74,7 +76,7 @@ fn replica_of(words: &[String]) -> Result<(String, Option<String>), Failure> {
     }
 }
 
-/// `edge-2` is the service of that name if there is one, and otherwise copy 2 of `edge`.
+/// Resolves `edge-2` to the service of that name if it exists, and otherwise to replica 2 of `edge`.
 fn copy_of(word: &str, services: &[&ServiceName]) -> Option<(ServiceName, u32)> {
     let known = |name: &str| services.iter().find(|service| service.as_str() == name).map(|s| (*s).clone());
     if let Some(service) = known(word) {

@@ -1,4 +1,4 @@
-//! `codeco report`.
+//! `codeco report`: compares CODECO's placements with those of other schedulers.
 
 use clap::{Args, Subcommand};
 use codeco_hub::fleet::Filter;
@@ -10,21 +10,21 @@ use crate::object::checked;
 use crate::render;
 use crate::session::{Output, Session};
 
-/// Reports.
+/// Subcommands of `report`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReportCommand {
-    /// What the fleet would have done with pods that other schedulers place: where both agree, where not, and what that
-    /// would have saved.
+    /// Show where CODECO would have placed the pods of other schedulers, how often the placements agree, and
+    /// the possible savings.
     Shadow(ShadowArgs),
 }
 
 /// Arguments of `report shadow`.
 #[derive(Debug, Args)]
 pub(crate) struct ShadowArgs {
-    /// Only of this cluster.
+    /// Report only on this cluster.
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }

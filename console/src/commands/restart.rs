@@ -1,4 +1,4 @@
-//! `codeco restart`.
+//! `codeco restart`: replaces the running copies of an application.
 
 use clap::Args;
 use codeco_hub::api::RestartRequest;
@@ -15,7 +15,7 @@ use crate::session::Session;
 pub(crate) struct RestartArgs {
     #[command(flatten)]
     app: AppArg,
-    /// Only this service.
+    /// Restart only this service.
     #[arg(long)]
     service: Option<String>,
     #[command(flatten)]

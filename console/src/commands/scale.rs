@@ -1,4 +1,4 @@
-//! `codeco scale`.
+//! `codeco scale`: changes the number of replicas of a service.
 
 use clap::Args;
 use codeco_protocol::api::{CodecoApp, Placement, REPLICAS_PER_SERVICE_MAX, load_manifests};
@@ -14,13 +14,13 @@ use crate::session::Session;
 /// Arguments of `scale`.
 #[derive(Debug, Args)]
 pub(crate) struct ScaleArgs {
-    /// app/NAME or app NAME.
+    /// Application to scale: app/NAME or app NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
     object: Vec<String>,
-    /// Replicas wanted, until a manifest is applied that says otherwise.
+    /// Desired number of replicas. Applying a manifest with a different number overrides it.
     #[arg(long, value_parser = clap::value_parser!(u32).range(..=i64::from(REPLICAS_PER_SERVICE_MAX)))]
     replicas: u32,
-    /// Which service, where there are several.
+    /// Service to scale. Required if the application has more than one.
     #[arg(long)]
     service: Option<String>,
     #[command(flatten)]

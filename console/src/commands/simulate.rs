@@ -1,4 +1,4 @@
-//! `codeco simulate`.
+//! `codeco simulate`: runs scenarios in the simulator.
 
 mod schedules;
 
@@ -19,39 +19,39 @@ use serde::Serialize;
 use crate::failure::{ExitClass, Failure};
 use crate::session::{Output, Session};
 
-/// Last events told of a run that fails.
+/// Number of final events printed for a failed run.
 const TAIL: usize = 12;
-/// Between two lines of progress.
+/// Interval between progress updates.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
 /// Arguments of `simulate`.
 #[derive(Debug, Args)]
 pub(crate) struct SimulateArgs {
-    /// File of a scenario (TOML), or the name of one that comes with the program.
+    /// Scenario file (TOML), or the name of a built-in scenario.
     #[arg(required_unless_present = "list")]
     scenario: Option<String>,
-    /// List the scenarios that come with the program.
+    /// List the built-in scenarios.
     #[arg(long, conflicts_with_all = ["scenario", "seed", "seeds"])]
     list: bool,
-    /// Play this one seed.
+    /// Run a single seed.
     #[arg(long, conflicts_with = "seeds")]
     seed: Option<u64>,
-    /// Play these seeds, as `FIRST..END` (END is left out).
+    /// Run a range of seeds: `FIRST..END`, excluding END.
     #[arg(long, value_parser = parse_range, value_name = "FIRST..END")]
     seeds: Option<Range<u64>>,
-    /// Seeds played at a time; as many as the machine has cores if not given.
+    /// Number of seeds to run in parallel [default: the number of CPU cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
     jobs: Option<u16>,
-    /// Nodes of the whole fleet, instead of as many as the scenario says: spread over its clusters.
+    /// Total number of nodes, spread over the scenario's clusters. Overrides the number in the scenario.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     nodes: Option<u32>,
-    /// Print every event of the seed.
+    /// Print every event of the run.
     #[arg(long, conflicts_with = "seeds")]
     trace: bool,
-    /// Write a page with plots of the seed to this file.
+    /// Write an HTML report with plots of the run to this file.
     #[arg(long, conflicts_with = "seeds", value_name = "FILE.html")]
     report: Option<PathBuf>,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -63,7 +63,7 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
     if range.is_empty() { Err(error()) } else { Ok(range) }
 }
 
-/// What is printed for programs.
+/// Result of a simulation, for JSON and YAML output.
 #[derive(Serialize)]
 struct Told {
     scenario: String,
@@ -79,7 +79,7 @@ struct Told {
     kpis: Vec<KpiTold>,
 }
 
-/// Times from the end of faults until something was as it should be, in seconds.
+/// Time from the end of the faults until convergence, in seconds.
 #[derive(Serialize)]
 struct SettledTold {
     median_seconds: f64,
@@ -97,7 +97,7 @@ fn between(times: &Times) -> String {
     format!("{median_seconds:.1} s and {worst_seconds:.1} s")
 }
 
-/// A figure that a use case is judged by, over all seeds.
+/// A key performance indicator of a use case, over all seeds.
 #[derive(Serialize)]
 struct KpiTold {
     about: String,
@@ -317,7 +317,7 @@ fn bar(progress: Progress, total: u64, took: Duration) -> String {
     )
 }
 
-/// A promise was broken: how to see that again, and a smaller scenario in which it is.
+/// Builds the error for a violated invariant, with a replay command and a shrunk scenario that also fails.
 fn failed(
     session: &mut Session<'_>,
     name: &str,
@@ -330,7 +330,7 @@ fn failed(
     let broken = format!("seed {seed}, after {:.1} s: {}", failure.at_s, failure.violation);
     let told =
         Failure::new(ExitClass::Error, codes::PROMISE_BROKEN, &broken).about(format!("scenario/{name}"));
-    // Whoever reads it may be gone; the failure is told all the same.
+    // Write errors are ignored: the failure is returned even if stderr is closed.
     for line in &failure.tail[failure.tail.len().saturating_sub(TAIL)..] {
         let _ = writeln!(session.stderr, "{line}");
     }

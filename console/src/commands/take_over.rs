@@ -1,4 +1,4 @@
-//! `codeco take-over`.
+//! `codeco take-over`: makes the hub the home of an application.
 
 use clap::Args;
 use codeco_protocol::ids::AppName;
@@ -11,7 +11,7 @@ use crate::session::Session;
 /// Arguments of `take-over`.
 #[derive(Debug, Args)]
 pub(crate) struct TakeOverArgs {
-    /// app/NAME or app NAME.
+    /// Application to take over: app/NAME or app NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
     object: Vec<String>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `codeco token`.
+//! `codeco token`: creates join tokens and API tokens.
 
 use clap::{ArgGroup, Args, Subcommand};
 use codeco_hub::api::{ApiRole, ApiTokenRequest, TokenRequest};
@@ -14,8 +14,9 @@ use crate::session::{Output, Session};
 /// Subcommands of `token`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Make a token with which one node or one hub joins the fleet, once, or as many nodes of a cluster as it says; or one
-    /// with which a person or a program uses the API.
+    /// Create a join token for nodes or a hub, or an API token for a user or program.
+    ///
+    /// A join token can be used once, unless --nodes allows more nodes to join with it.
     Create(CreateArgs),
 }
 
@@ -23,29 +24,29 @@ pub(crate) enum TokenCommand {
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("scope").required(true).args(["cluster", "hub", "api"])))]
 pub(crate) struct CreateArgs {
-    /// For a node of this cluster.
+    /// Create a join token for a node of this cluster.
     #[arg(long)]
     cluster: Option<ClusterName>,
-    /// With --cluster: the first node that joins with it founds the electorate of its cluster, and leads it at first. Once
-    /// for each cluster: of two founders each would follow its own lead.
+    /// With --cluster: the first node that joins with the token founds the cluster's electorate and becomes
+    /// its first lead. Use this only once per cluster: two founders would each follow their own lead.
     #[arg(long, requires = "cluster")]
     founds: bool,
-    /// With --cluster: how many nodes may join with it.
+    /// With --cluster: number of nodes that can join with the token.
     #[arg(long, requires = "cluster", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(MEMBERS_PER_TOKEN_MAX)))]
     nodes: u32,
-    /// For a hub.
+    /// Create a join token for a hub.
     #[arg(long)]
     hub: bool,
-    /// For the API, with this role: viewer, operator or admin.
+    /// Create an API token with this role: viewer, operator or admin.
     #[arg(long, value_name = "ROLE", requires = "name")]
     api: Option<ApiRole>,
-    /// Whose the API token is: shown where its bearer is refused.
+    /// Name of the API token's owner. It is shown when a request with the token is denied.
     #[arg(long, requires = "api")]
     name: Option<String>,
-    /// How long a join token can be used, such as 90s, 30m, 1h or 2d.
+    /// Lifetime of a join token, such as 90s, 30m, 1h or 2d.
     #[arg(long, default_value = "1h", value_parser = seconds)]
     ttl: u64,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }
@@ -85,7 +86,7 @@ impl TokenCommand {
         if let Some(yaml) = args.output.yaml() {
             return session.write_value(&token, yaml);
         }
-        // The token alone on standard output, for `$(codeco token create …)`.
+        // Print only the token on standard output, for `$(codeco token create …)`.
         writeln!(session.stdout, "{}", token.token)?;
         let until = rfc3339(WallTime(token.expires_at));
         writeln!(session.stderr, "Works {whose}, until {until}; hubs: {}", token.hubs.join(", "))?;

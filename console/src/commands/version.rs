@@ -1,4 +1,4 @@
-//! `codeco version`.
+//! `codeco version`: prints the client and hub versions.
 
 use clap::Args;
 use codeco_hub::api::VersionView;
@@ -10,10 +10,10 @@ use crate::session::{Output, Session};
 /// Arguments of `version`.
 #[derive(Debug, Args)]
 pub(crate) struct VersionArgs {
-    /// Only of this command: no hub is asked.
+    /// Print only the client version, without contacting a hub.
     #[arg(long)]
     client: bool,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
 }

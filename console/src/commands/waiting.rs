@@ -1,4 +1,4 @@
-//! Waiting until applications are ready, or gone.
+//! Waits until applications are ready or deleted.
 
 use std::time::{Duration, Instant};
 
@@ -13,28 +13,28 @@ use crate::render::clean;
 use crate::render::numbers::seconds;
 use crate::session::Session;
 
-/// Pause between two looks.
+/// Interval between polls.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// `--wait` and `--timeout`.
+/// The `--wait` and `--timeout` options.
 #[derive(Debug, Args)]
 pub(crate) struct WaitArgs {
-    /// Return only when it is done: all replicas ready as specified, or the application gone.
+    /// Wait until all replicas are up to date and ready or, when deleting, until the application is gone.
     #[arg(long)]
     pub(super) wait: bool,
-    /// Longest wait, such as 90s or 10m; what was ordered goes on after it.
+    /// Maximum time to wait, such as 90s or 10m. The operation continues after a timeout.
     #[arg(long, value_parser = seconds, default_value = "5m", value_name = "TIME")]
     timeout: u64,
 }
 
-/// One deadline for all that a command waits for.
+/// Polls the API. All waits of a command share one deadline.
 pub(super) struct Waiter<'a> {
     client: &'a Client,
     began: Instant,
     timeout: Duration,
 }
 
-/// The result of one look.
+/// The result of one poll.
 enum State {
     Done,
     Waits(String),
@@ -134,7 +134,7 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State 
     {
         return State::Stuck(format!("does not get ready: {}", named(failed)));
     }
-    // A further copy on a silent node has no mandate, and keeps nobody waiting.
+    // A surplus copy on an unresponsive node has no mandate and does not delay readiness.
     let is_whole = open().all(|replica| replica.mandate.is_none() && replica.token.is_some());
     if is_current && !is_changing && is_whole {
         return State::Done;

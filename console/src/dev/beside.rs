@@ -1,5 +1,5 @@
-//! `codeco dev --kubeconfig`: what the fleet would do with the pods of a cluster that is there, seen from a laptop. Nothing
-//! is written to that cluster, and nothing is installed in it.
+//! `codeco dev --kubeconfig`: shows how CODECO would place the pods of an existing cluster. It runs locally
+//! and neither writes to the cluster nor installs anything.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,12 +15,12 @@ use crate::failure::{ExitClass, Failure};
 use crate::render;
 use crate::session::Session;
 
-/// Between two looks at the report.
+/// Interval between polls of the report.
 const LOOK: Duration = Duration::from_millis(200);
-/// How long the cluster may take to be listed, until people are told that it takes long.
+/// Timeout for the first response of the API server.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// Shows the report until it is told to stop, or once the cluster is known.
+/// Shows the report until `stop` is set or, with `once`, until the cluster's nodes are known.
 pub(super) fn watch_cluster(
     kubeconfig: &Path,
     once: bool,
@@ -48,7 +48,7 @@ pub(super) fn watch_cluster(
     let names = SCHEDULER_NAMES.map(str::to_owned).to_vec();
     let options = SchedulerOptions { names, authority: Authority::Observe };
     let running = runtime.spawn(async move {
-        // Nobody else gives away room of this cluster.
+        // No other component reserves capacity in this cluster, so the channel stays empty.
         let (_, mut holds) = mpsc::channel(1);
         let stopped = Box::pin(async { drop(stopped.await) });
         scheduler::run(client, options, report, &mut holds, stopped).await;
@@ -64,7 +64,7 @@ pub(super) fn watch_cluster(
         std::thread::sleep(LOOK);
     }
     drop(ended);
-    // It has nothing to lose.
+    // The scheduler only observes, so its result can be ignored.
     let _ = runtime.block_on(running);
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! `codeco dev --kubernetes`: real API servers beside the fleet, and played nodes on which its agents run pods.
+//! `codeco dev --kubernetes`: runs real API servers beside the fleet, with fake nodes on which the agents run
+//! pods.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -10,10 +11,10 @@ use crate::kubernetes::{Cluster, KubernetesError, PlayedNode, Tools, merged_kube
 use crate::local::LocalFleet;
 use crate::session::Session;
 
-/// Of the cluster in which applications are written down.
+/// Name of the cluster that stores the `CodecoApp` objects.
 const MANAGEMENT: &str = "management";
 
-/// The clusters: that of applications first, then those of the fleet. They end with this.
+/// The Kubernetes clusters: the management cluster first, then the fleet's. Dropping this value stops them.
 pub(super) struct Kubernetes {
     clusters: Vec<Cluster>,
     kubeconfig: PathBuf,
@@ -25,14 +26,15 @@ fn failed(error: &KubernetesError) -> Failure {
 }
 
 impl Kubernetes {
-    /// Starts as many clusters of nodes as the fleet has, and one more, and tells hub and agents of them.
+    /// Starts one Kubernetes cluster per edge cluster plus the management cluster, and configures the hub and
+    /// agents to use them.
     pub(super) fn start(
         state: &Path,
         fleet: &mut LocalFleet,
         (clusters, nodes): (u32, u32),
         session: &mut Session<'_>,
     ) -> Result<Self, Failure> {
-        // Progress: what cannot be told is no reason to stop.
+        // A failure to print progress is not a reason to stop.
         let tools = Tools::ready(&mut |what| drop(writeln!(session.stdout, "{what}")));
         let tools = tools.map_err(|e| failed(&e))?;
         let began = Instant::now();
@@ -65,13 +67,13 @@ impl Kubernetes {
         Ok(this)
     }
 
-    /// Applies a manifest as an object of Kubernetes.
+    /// Applies a manifest to the management cluster as a Kubernetes object.
     pub(super) fn apply(&self, text: &str) -> Result<String, Failure> {
         let applied = self.clusters[0].kubectl(&["apply", "-f", "-"], text).map_err(|e| failed(&e))?;
         Ok(applied.trim().to_owned())
     }
 
-    /// How one talks to them.
+    /// Prints example `kubectl` commands for these clusters.
     pub(super) fn hints(&self, session: &mut Session<'_>) -> Result<(), Failure> {
         let kubectl = self.clusters[0].kubectl_path();
         writeln!(session.stdout, "  export KUBECONFIG={}", self.kubeconfig.display())?;

@@ -23,21 +23,21 @@ use screen::Screen;
 
 /// The example, in a form that runs on any Linux.
 const PROCESS_EXAMPLE: &str = include_str!("../../../deploy/examples/media-streaming-process.yaml");
-/// The example, with images.
+/// The example, with container images.
 const IMAGE_EXAMPLE: &str = include_str!("../../../deploy/examples/media-streaming.yaml");
-/// An example without replicas that may run once only: as pods they are refused yet.
+/// An example without replicas that must run at most once, because those are not supported as pods yet.
 const POD_EXAMPLE: &str = include_str!("../../../deploy/examples/smart-buildings.yaml");
-/// How long the example may take to become ready.
+/// Maximum time to wait for the example to become ready.
 const EXAMPLE_DEADLINE: Duration = Duration::from_secs(30);
-/// Time between two looks at the fleet.
+/// Interval between polls of the fleet's state.
 const LOOK: Duration = Duration::from_millis(1_000);
 
-/// What starts replicas.
+/// The runtime that runs replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Runtime {
-    /// Nothing is started; replicas are played.
+    /// Simulate replicas without starting anything.
     Simulated,
-    /// The containers' commands run as processes.
+    /// Run the containers' commands as local processes.
     Process,
 }
 
@@ -47,31 +47,32 @@ pub(crate) struct DevCommand {
     /// Number of edge clusters [default: 2, or 3 with --kubernetes].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     clusters: Option<u32>,
-    /// Number of nodes in each; it takes three to elect another lead.
+    /// Number of nodes per cluster. At least three are needed to elect a new lead.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     nodes: u32,
-    /// What starts replicas.
+    /// Runtime that runs the replicas.
     #[arg(long, value_enum, default_value = "process")]
     runtime: Runtime,
-    /// Folder for everything; a second start with the same folder is the same fleet again
-    /// [default: ~/.local/state/codeco/dev].
+    /// State directory. Starting again with the same directory resumes the same fleet [default:
+    /// ~/.local/state/codeco/dev].
     #[arg(long, env = "CODECO_DEV_STATE")]
     state: Option<PathBuf>,
-    /// Do not apply the example.
+    /// Do not apply the example application.
     #[arg(long)]
     no_example: bool,
-    /// Run replicas as pods: a Kubernetes API server for each cluster, whose nodes are played, and one whose `CodecoApp`s the
-    /// hub serves. Needs Go and etcd; the first time, their programs are built, which takes some ten minutes.
+    /// Run replicas as pods. Starts a Kubernetes API server with fake nodes for each cluster, and another one
+    /// whose `CodecoApp` objects the hub serves. Requires Go and etcd. The first run builds the Kubernetes
+    /// binaries, which takes about ten minutes.
     #[arg(long)]
     kubernetes: bool,
-    /// Start no fleet: show what one would do with the pods of this cluster, beside the schedulers that are there. Nothing is
-    /// written to it.
+    /// Instead of starting a fleet, show how CODECO would place the pods of this existing cluster, compared
+    /// with its current schedulers. Nothing is written to the cluster.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["kubernetes", "clusters", "nodes", "runtime"])]
     kubeconfig: Option<PathBuf>,
-    /// Seconds after which a process that died is started again; 0: never.
+    /// Seconds to wait before restarting a process that died. 0 disables restarts.
     #[arg(long, default_value_t = 10)]
     restart_after: u64,
-    /// Stop as soon as the fleet and the example are ready.
+    /// Exit as soon as the fleet and the example are ready.
     #[arg(long)]
     once: bool,
 }
@@ -208,7 +209,7 @@ impl DevCommand {
         }
     }
 
-    /// Shows the fleet until told to stop, and starts again what dies.
+    /// Displays the fleet until `stop` is set, and restarts processes that die.
     fn watch(
         &self,
         fleet: &mut LocalFleet,
@@ -257,7 +258,7 @@ impl DevCommand {
     }
 }
 
-/// Nodes and replicas now; `None` while the hub does not answer.
+/// Fetches the current nodes and replicas. Returns `None` if the hub does not respond.
 fn look(client: &Client) -> Option<(Vec<NodeView>, Vec<ReplicaView>)> {
     let nodes = client.list::<NodeView>("nodes", &Filter::default()).ok()?.items;
     let replicas = client.list::<ReplicaView>("replicas", &Filter::default()).ok()?.items;
@@ -276,7 +277,8 @@ fn hints(
     let (nodes, replicas) = look(client).unwrap_or_default();
     let place = |of: &ReplicaView| Some(format!("{}/{}", of.cluster.as_ref()?, of.node.as_ref()?));
     let busy: Vec<String> = replicas.iter().filter_map(place).collect();
-    // Of two nodes only one has a vote: while the lead is dead, nobody there can move its work.
+    // Prefer a node that is not the lead. In a two-node cluster only the lead votes, so its work cannot move
+    // while it is down.
     let leads =
         |name: &str| nodes.iter().any(|node| node.lead && format!("{}/{}", node.cluster, node.name) == name);
     let victims = fleet.agents().iter().rev().filter(|agent| busy.contains(&agent.full_name()));
@@ -297,7 +299,7 @@ fn hints(
     Ok(())
 }
 
-/// A flag that SIGINT and SIGTERM set.
+/// Returns a flag that is set on SIGINT or SIGTERM.
 fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
     let flag = Arc::new(AtomicBool::new(false));
     let set = Arc::clone(&flag);

@@ -1,4 +1,5 @@
-//! The live table of `codeco dev`: redrawn in place on a terminal, printed when it changes elsewhere.
+//! The live table of `codeco dev`. On a terminal it is redrawn in place; otherwise it is printed on each
+//! change.
 
 use std::fmt::Write as _;
 
@@ -7,7 +8,7 @@ use codeco_protocol::api::{NodeView, ReplicaView};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// See the module.
+/// The output area of the live table.
 pub(super) struct Screen {
     live: bool,
     lines: usize,
@@ -27,7 +28,7 @@ impl Screen {
         Ok(())
     }
 
-    /// Shows the fleet as it is now.
+    /// Displays the current state of the fleet.
     pub(super) fn show(
         &mut self,
         session: &mut Session<'_>,
@@ -40,7 +41,7 @@ impl Screen {
         self.show_text(session, text)
     }
 
-    /// Shows a text instead of the last one.
+    /// Displays `text` in place of the previous text.
     pub(super) fn show_text(&mut self, session: &mut Session<'_>, text: String) -> Result<(), Failure> {
         if !self.live && text == self.last {
             return Ok(());
@@ -62,7 +63,7 @@ impl Screen {
     }
 }
 
-/// One line a node, with the replicas on it.
+/// Renders one line per node, with the node's replicas.
 fn table(nodes: &[NodeView], replicas: &[ReplicaView]) -> String {
     let mut rows = vec![["NODE", "STATUS", "CPU FREE", "REPLICAS"].map(str::to_owned)];
     for node in nodes {

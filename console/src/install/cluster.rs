@@ -1,4 +1,4 @@
-//! The API server of the cluster that is installed on.
+//! Client for the API server of the Kubernetes cluster that `codeco install` targets.
 
 use std::fmt;
 use std::path::Path;
@@ -15,19 +15,19 @@ use tokio::runtime::Runtime;
 use super::objects::Part;
 use crate::failure::{ExitClass, Failure};
 
-/// An answer may take so long.
+/// Timeout of one request.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// Between two looks at what has become of the pods.
+/// Interval between polls of the pods' status.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// A blocking client for the target cluster.
 pub(super) struct Cluster {
     runtime: Runtime,
     client: Client,
     name: String,
 }
 
-/// What applying an object has done.
+/// The result of applying one object.
 pub(super) struct Done {
     object: String,
     what: &'static str,
@@ -50,7 +50,7 @@ fn resource(api_version: &str, kind: &str) -> ApiResource {
 }
 
 impl Cluster {
-    /// Reads the kubeconfig. Nobody is asked yet.
+    /// Loads the kubeconfig. No request is sent yet.
     pub(super) fn connect(file: Option<&Path>, context: Option<&str>) -> Result<Self, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let unusable = |error: String| {
@@ -71,7 +71,7 @@ impl Cluster {
         Ok(Self { client: client.map_err(unusable)?, runtime, name })
     }
 
-    /// Its context's name.
+    /// Returns the name of the kubeconfig context.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
@@ -93,7 +93,7 @@ impl Cluster {
         }
     }
 
-    /// Applies an object on the server, or has it checked there.
+    /// Applies an object with server-side apply, or only validates it in a dry run.
     pub(super) fn apply(&self, object: &Value, manager: &str, trial: bool) -> Result<Done, Failure> {
         let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let (kind, name) = (text("/kind"), text("/metadata/name"));
@@ -105,7 +105,7 @@ impl Cluster {
             namespace => {
                 let namespaces =
                     Api::<DynamicObject>::all_with(self.client.clone(), &self::resource("v1", "Namespace"));
-                // What would be in a namespace that is not there yet is checked as if it were in one that always is.
+                // In a dry run the namespace may not exist yet. The object is then validated in `default`.
                 let is_there = !trial || self.answer(&called, namespaces.get_opt(namespace))?.is_some();
                 let namespace = if is_there { namespace } else { "default" };
                 object["metadata"]["namespace"] = namespace.into();
@@ -125,14 +125,14 @@ impl Cluster {
         Ok(Done { object: called, what })
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     pub(super) fn count_nodes(&self) -> Result<u32, Failure> {
         let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &resource("v1", "Node"));
         let nodes = self.answer("nodes", api.list_metadata(&ListParams::default()))?;
         Ok(u32::try_from(nodes.items.len()).unwrap_or(u32::MAX))
     }
 
-    /// Waits until all pods of a part are ready, and says how far they are whenever that changes.
+    /// Waits until all pods of a component are ready, and reports each change in progress.
     pub(super) fn wait(
         &self,
         part: Part,
@@ -168,7 +168,7 @@ impl Cluster {
         }
     }
 
-    /// What the first pod waits for.
+    /// Returns the reason why the first blocked pod is waiting.
     fn trouble(&self, namespace: &str, name: &str) -> Option<String> {
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.client.clone(), namespace, &resource("v1", "Pod"));
@@ -181,7 +181,7 @@ impl Cluster {
     }
 }
 
-/// How many pods are ready, in the form that is wanted now, and how many are wanted.
+/// Returns the number of pods that are updated and ready, and the desired number.
 fn progress(set: &Value) -> (i64, i64) {
     let count = |pointer: &str| set.pointer(pointer).and_then(Value::as_i64).unwrap_or(0);
     let wanted = match set["kind"].as_str() {

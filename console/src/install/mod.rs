@@ -1,10 +1,10 @@
-//! `codeco install` and `codeco join`: hub and agents on a Kubernetes cluster, for those without Helm.
+//! `codeco install` and `codeco join`: install a hub or agents on a Kubernetes cluster without Helm.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `mod` | the commands, and what they say |
-//! | `objects` | the objects: those of the Helm charts, rendered once, with what was asked for in them |
-//! | `cluster` | the API server: what is applied there, and what has become of it |
+//! | `mod` | the commands and their output |
+//! | `objects` | the pre-rendered objects of the Helm charts, patched with the user's options |
+//! | `cluster` | the API server client: applies objects and waits for pods |
 
 mod cluster;
 mod objects;
@@ -29,58 +29,59 @@ use objects::{Part, Wish};
 /// Subcommands of `install`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum InstallCommand {
-    /// Install a hub, or change one that was installed so.
+    /// Install a hub, or update one that was installed with this command.
     Hub(HubArgs),
-    /// Install an agent on each node, or change those that were installed so. `codeco join` does this and admits them.
+    /// Install an agent on each node, or update agents that were installed with this command. `codeco join`
+    /// also creates their join token.
     Agent(AgentArgs),
 }
 
-/// Where to install, and how far to go.
+/// Options shared by `install` and `join`.
 #[derive(Debug, Args)]
 struct TargetArgs {
-    /// Context of the kubeconfig that names the cluster to install on [default: its current one].
+    /// Kubeconfig context of the cluster to install on [default: the current context].
     #[arg(long, value_name = "NAME")]
     kube_context: Option<String>,
-    /// kubeconfig file [default: $KUBECONFIG, or ~/.kube/config].
+    /// Path of the kubeconfig file [default: $KUBECONFIG, or ~/.kube/config].
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// Namespace to install in; made if it is not there.
+    /// Namespace to install in. It is created if it does not exist.
     #[arg(short = 'n', long, default_value = "codeco")]
     namespace: String,
-    /// Image with its tag, where the cluster pulls it from [default: codeco-hub or codeco-agent of this version].
+    /// Container image, including its tag [default: codeco-hub or codeco-agent of this version].
     #[arg(long)]
     image: Option<String>,
-    /// A further setting, by the name of its environment variable, such as CODECO_CLUSTER_LABELS=tier=edge.
+    /// Additional setting, given as an environment variable, such as CODECO_CLUSTER_LABELS=tier=edge.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     settings: Vec<String>,
-    /// Have the API server check everything, and change nothing.
+    /// Validate the objects on the API server without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Print the objects, and ask no cluster.
+    /// Print the objects in this format instead of applying them. No cluster is contacted.
     #[arg(short, long, value_enum, value_name = "FORMAT")]
     output: Option<Format>,
-    /// How long to wait until everything runs, such as 90s or 5m.
+    /// Maximum time to wait for all pods to be ready, such as 90s or 5m.
     #[arg(long, default_value = "5m", value_parser = seconds)]
     timeout: u64,
 }
 
-/// How objects are printed.
+/// Output format of the objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// As `kubectl apply -f -` takes them.
+    /// YAML documents, suitable for `kubectl apply -f -`.
     Yaml,
-    /// The same as JSON, one after the other.
+    /// A sequence of JSON objects.
     Json,
 }
 
-/// How a hub is reached from outside of its cluster.
+/// Type of the hub's Service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Expose {
-    /// Not at all: its agents are in its own cluster.
+    /// Reachable only inside the hub's own cluster.
     ClusterIp,
-    /// At a port of each node.
+    /// Reachable at a port on each node.
     NodePort,
-    /// At an address that the cluster's surroundings give it.
+    /// Reachable at the address of an external load balancer.
     LoadBalancer,
 }
 
@@ -89,7 +90,7 @@ enum Expose {
 pub(crate) struct HubArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// How agents of other clusters reach it.
+    /// Type of the Service through which agents reach the hub.
     #[arg(long, value_enum, default_value = "cluster-ip")]
     expose: Expose,
 }
@@ -99,11 +100,11 @@ pub(crate) struct HubArgs {
 pub(crate) struct AgentArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// UDP addresses of hubs, as pods of this cluster reach them.
+    /// UDP addresses of the hubs, as reachable from pods of this cluster.
     #[arg(long = "hub", value_name = "IP:PORT", required = true, value_delimiter = ',')]
     hubs: Vec<SocketAddr>,
-    /// File with a join token for the nodes, as `codeco token create --cluster NAME --nodes 100` prints it; - is standard
-    /// input [default: that of the Secret codeco-join, if there is one].
+    /// File with a join token for the nodes, as printed by `codeco token create --cluster NAME --nodes 100`,
+    /// or - for standard input [default: the token in the Secret codeco-join, if it exists].
     #[arg(long, value_name = "FILE")]
     token: Option<PathBuf>,
 }
@@ -111,19 +112,20 @@ pub(crate) struct AgentArgs {
 /// Arguments of `join`.
 #[derive(Debug, Args)]
 pub(crate) struct JoinArgs {
-    /// What the cluster is called in the fleet.
+    /// Name of the cluster in the fleet.
     cluster: ClusterName,
     #[command(flatten)]
     target: TargetArgs,
-    /// UDP addresses of hubs, as pods of this cluster reach them [default: what the hub says of itself].
+    /// UDP addresses of the hubs, as reachable from pods of this cluster [default: the addresses that the hub
+    /// advertises].
     #[arg(long = "hub", value_name = "IP:PORT", value_delimiter = ',')]
     hubs: Vec<SocketAddr>,
-    /// How many nodes may join within a day [default: as many as there are].
+    /// Number of nodes that can join within one day [default: the cluster's current number of nodes].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=i64::from(MEMBERS_PER_TOKEN_MAX)))]
     nodes: Option<u32>,
 }
 
-/// A join token of a whole cluster is there for a day: agents begin anew by themselves until then.
+/// Lifetime of a cluster's join token: one day. Until then, agents can rejoin on their own.
 const TOKEN_SECONDS: u64 = 24 * 3_600;
 
 impl InstallCommand {
@@ -151,7 +153,7 @@ impl TargetArgs {
         Cluster::connect(self.kubeconfig.as_deref(), self.kube_context.as_deref())
     }
 
-    /// Prints the objects, or applies them and waits until they run. Says whether they run now.
+    /// Prints the objects, or applies them and waits for the pods. Returns `true` if the pods are running.
     fn carry_out(&self, part: Part, wish: &Wish, session: &mut Session<'_>) -> Result<bool, Failure> {
         let objects = objects::of(part, wish)?;
         if let Some(output) = self.output {
@@ -181,7 +183,8 @@ impl TargetArgs {
     }
 }
 
-/// `--context` means a hub everywhere in this command. Taken for a cluster, it would install on another one than was meant.
+/// Rejects a `--context` that is not a CODECO context. A user who meant a kubeconfig context would otherwise
+/// install on the wrong cluster.
 fn check_context(session: &Session<'_>) -> Result<(), Failure> {
     let Some(name) = &session.context else { return Ok(()) };
     if Contexts::load(&session.contexts)?.contexts.iter().any(|known| known.name == *name) {
@@ -280,7 +283,7 @@ impl JoinArgs {
         Ok(())
     }
 
-    /// A token for all nodes; the first of them founds the electorate of a cluster that has none.
+    /// Creates one token for all nodes. If the cluster has no electorate yet, the first node founds it.
     fn token(&self, nodes: u32, session: &Session<'_>) -> Result<codeco_hub::fleet::NewToken, Failure> {
         let client = session.client()?;
         let mut request = TokenRequest {

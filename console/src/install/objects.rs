@@ -1,5 +1,5 @@
-//! The objects of hub and agents. They are those of the Helm charts: `deploy/manifests/` holds what Helm makes of them, and
-//! `tests/stories/kubernetes_install` compares both.
+//! The Kubernetes objects of hub and agents. `deploy/manifests/` holds the rendered Helm charts, and
+//! `tests/stories/kubernetes_install` checks that both match.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,10 +11,10 @@ use crate::failure::{ExitClass, Failure};
 
 const HUB: &str = include_str!("../../../deploy/manifests/hub.yaml");
 const AGENT: &str = include_str!("../../../deploy/manifests/node-agent.yaml");
-/// Where the chart of agents looks for their join token.
+/// Name of the Secret from which the agent chart reads the join token.
 const TOKEN_SECRET: &str = "codeco-join";
 
-/// What is installed.
+/// The component to install.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     /// A hub.
@@ -24,7 +24,8 @@ pub(super) enum Part {
 }
 
 impl Part {
-    /// In whose name fields are set. One for each part, because both may be in one namespace.
+    /// Returns the field manager for server-side apply. Each component has its own, because both may share a
+    /// namespace.
     pub(super) fn manager(self) -> &'static str {
         match self {
             Self::Hub => "codeco-install-hub",
@@ -33,24 +34,24 @@ impl Part {
     }
 }
 
-/// What was asked for.
+/// The user's settings for an installation.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Wish {
     pub(super) namespace: String,
     pub(super) image: Option<String>,
     /// Environment variables of the program.
     pub(super) settings: Vec<(String, String)>,
-    /// Kind of the hub's service.
+    /// Type of the hub's Service.
     pub(super) service: Option<&'static str>,
     /// Join token of the agents.
     pub(super) token: Option<String>,
 }
 
-/// The objects in the order in which they are to be applied.
+/// Returns the objects in the order in which they must be applied.
 pub(super) fn of(part: Part, wish: &Wish) -> Result<Vec<Value>, Failure> {
     let (text, labels) = match part {
         Part::Hub => (HUB, json!({})),
-        // Their state is in a folder of the node, which the stricter profiles do not allow.
+        // Agents keep their state in a host directory, which the stricter Pod Security profiles forbid.
         Part::Agent => (AGENT, json!({ "pod-security.kubernetes.io/enforce": "privileged" })),
     };
     let mut objects = vec![json!({

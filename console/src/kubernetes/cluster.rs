@@ -1,4 +1,4 @@
-//! One cluster: its processes, its nodes, and how it is talked to.
+//! One local Kubernetes cluster: its processes, its fake nodes, and access through `kubectl`.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -13,21 +13,21 @@ use serde::Serialize;
 use super::{KubernetesError, Tools};
 use crate::local::{Process, end, file, free_tcp};
 
-/// The custom resources.
+/// The custom resource definitions.
 const DEFINITIONS: &str = concat!(
     include_str!("../../../deploy/crds/codecoapps.yaml"),
     "---\n",
     include_str!("../../../deploy/crds/edgeclusters.yaml")
 );
-/// Deadline of an API server's start: it takes over a minute where several start on two busy cores.
+/// Timeout for an API server to start. It takes over a minute when several start on two busy cores.
 const READY_DEADLINE: Duration = Duration::from_secs(180);
-/// Time between two questions whether it does. Each starts kubectl, which takes the processor from the server.
+/// Interval between readiness polls. Each poll starts kubectl, which competes with the server for CPU.
 const LOOK: Duration = Duration::from_millis(400);
-/// What a kubelet takes.
+/// Node lease duration in seconds; the kubelet's default.
 const LEASE_S: u32 = 40;
-/// Its one user, who may do everything.
+/// The cluster's only user, with full permissions.
 const USER: &str = "admin";
-/// What is written down of each request: who, what and when; of those about pods what was asked for, too.
+/// Audit policy: logs the metadata of every request, and also the body of requests that change pods.
 const AUDIT_POLICY: &str = "apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
@@ -39,8 +39,8 @@ rules:
 - level: Metadata
 ";
 
-/// What kwok leaves out: a kubelet says again that a pod is ready after the node controller has said that it is not, as when
-/// the API server was away.
+/// A stage that kwok lacks. Like a kubelet, it marks a pod ready again after the node controller marked it
+/// not ready, for example after an API server outage.
 const STAGE_READY_AGAIN: &str = r#"apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
 metadata: {name: pod-ready-again}
@@ -58,22 +58,22 @@ spec:
       - {lastTransitionTime: {{ Now | Quote }}, status: "True", type: Ready}
 "#;
 
-/// Has kubectl print a line for each node: `True` if it is ready.
+/// kubectl output option that prints one line per node: `True` if the node is ready.
 const NODES_READY: &str =
     "-o=jsonpath={range .items[*]}{.status.conditions[?(@.type==\"Ready\")].status}{\"\\n\"}{end}";
 
 /// A process of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
-    /// Keeps everything.
+    /// The data store.
     Etcd,
-    /// Answers.
+    /// The API server.
     ApiServer,
-    /// Makes pods of deployments, and cleans up.
+    /// Creates the pods of deployments and collects garbage.
     ControllerManager,
-    /// Plays the kubelets.
+    /// Simulates the kubelets.
     Kwok,
-    /// Kubernetes' own scheduler; started only when asked for.
+    /// The default Kubernetes scheduler. Started only on request.
     Scheduler,
 }
 
@@ -89,20 +89,20 @@ impl Part {
     }
 }
 
-/// A node that kwok plays.
+/// A fake node, simulated by kwok.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlayedNode {
-    /// Its name.
+    /// Name of the node.
     pub name: String,
-    /// Its labels, beside its host name.
+    /// Labels in addition to the host name.
     pub labels: Vec<(String, String)>,
-    /// Processors, as Kubernetes writes them.
+    /// CPU capacity, as a Kubernetes quantity.
     pub cpu: String,
-    /// Memory, as Kubernetes writes it.
+    /// Memory capacity, as a Kubernetes quantity.
     pub memory: String,
 }
 
-/// Ports on loopback, the same for as long as the cluster lives.
+/// Loopback ports, fixed for the lifetime of the cluster.
 #[derive(Debug, Clone, Copy)]
 struct Ports {
     etcd: u16,
@@ -111,23 +111,23 @@ struct Ports {
     kwok: u16,
 }
 
-/// See the module. Its processes end with it.
+/// A local Kubernetes cluster. Dropping it stops its processes.
 #[derive(Debug)]
 pub struct Cluster {
     tools: Tools,
     name: String,
     folder: PathBuf,
     ports: Ports,
-    /// For how many seconds a played node counts as alive after each sign of it.
+    /// Node lease duration: seconds for which a fake node counts as alive after a heartbeat.
     lease_s: u32,
     running: Vec<(Part, Process)>,
 }
 
 impl Cluster {
-    /// Starts a cluster whose everything is in `folder`, and waits until its API server is ready.
+    /// Starts a cluster that keeps all its files in `folder`, and waits until its API server is ready.
     ///
     /// # Errors
-    /// [`KubernetesError`]; what runs already is stopped.
+    /// [`KubernetesError`]. Processes that were already started are stopped.
     pub fn start(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
         let mut cluster = Self::prepare(tools, folder, name)?;
         for part in [Part::Etcd, Part::ApiServer] {
@@ -174,7 +174,7 @@ impl Cluster {
     }
 
     fn access(&self, secret: &str) -> Kubeconfig {
-        // Made by the API server at its first start; what it is signed by is in the same file.
+        // The API server creates this file on first start. It also contains the signing certificate.
         let authority = self.folder.join("certificates").join("apiserver.crt");
         let server = format!("https://127.0.0.1:{}", self.ports.api);
         let name = self.name.clone();
@@ -203,7 +203,7 @@ impl Cluster {
                 ("initial-advertise-peer-urls", url(peer)),
                 ("initial-cluster", format!("default={}", url(peer))),
                 ("logger", "zap".into()),
-                // It is there for trials.
+                // The cluster is only for testing.
                 ("unsafe-no-fsync", "true".into()),
             ],
             Part::ApiServer => vec![
@@ -217,10 +217,10 @@ impl Cluster {
                 ("service-account-key-file", path("accounts.pub")),
                 ("service-account-signing-key-file", path("accounts.key")),
                 ("service-cluster-ip-range", "10.96.0.0/16".into()),
-                // Nobody reaches it at an address of the cluster.
+                // No client reaches the API server at an in-cluster address.
                 ("endpoint-reconciler-type", "none".into()),
                 ("disable-admission-plugins", "ServiceAccount".into()),
-                // Debian's etcd is too old for it, and kwok then hears of changes up to half a minute late.
+                // Debian's etcd is too old for WatchList; with it, kwok sees changes up to 30 seconds late.
                 ("feature-gates", "WatchList=false".into()),
                 ("audit-policy-file", path("audit.yaml")),
                 ("audit-log-path", path("audit.log")),
@@ -240,7 +240,7 @@ impl Cluster {
                 ("kubeconfig", path("kubeconfig")),
                 ("config", self.tools.stages().display().to_string()),
                 ("config", path("stages.yaml")),
-                // Without heartbeats the nodes are given up after a minute.
+                // Without heartbeats, the nodes are marked as lost after a minute.
                 ("node-lease-duration-seconds", self.lease_s.to_string()),
                 ("manage-all-nodes", "true".into()),
                 ("server-address", format!("127.0.0.1:{kwok}")),
@@ -249,7 +249,7 @@ impl Cluster {
                 ("kubeconfig", path("kubeconfig")),
                 ("leader-elect", "false".into()),
                 ("secure-port", "0".into()),
-                // Its own limits are for API servers that have others to serve.
+                // The default rate limits are meant for API servers that are shared with other clients.
                 ("kube-api-qps", "5000".into()),
                 ("kube-api-burst", "10000".into()),
             ],
@@ -267,7 +267,7 @@ impl Cluster {
             File::options().create(true).append(true).open(&log_path).map_err(file(&log_path, "open"))?;
         let errors = log.try_clone().map_err(file(&log_path, "open"))?;
         let program = self.tools.program(part.program());
-        // In the process group of this one: Ctrl-C at a terminal ends all of them.
+        // The child stays in this process group, so Ctrl-C at a terminal stops all components.
         let child = Command::new(&program)
             .args(self.arguments(part))
             .stdin(Stdio::null())
@@ -279,16 +279,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Kills a process of the cluster, as a crash would, and waits for its end.
+    /// Kills a process of the cluster, as in a crash, and waits for it to exit.
     pub fn kill(&mut self, part: Part) {
         for (_, mut process) in self.running.extract_if(.., |(known, _)| *known == part) {
-            // It may have ended by itself just now.
+            // The process may already have exited.
             let _ = process.child.kill();
             let _ = process.child.wait();
         }
     }
 
-    /// Has played nodes give a sign of life less often, so that thousands of them leave the API server time for others.
+    /// Sets the node lease duration. A longer lease means fewer heartbeats, so that thousands of fake nodes
+    /// do not overload the API server.
     ///
     /// # Errors
     /// [`KubernetesError::Local`].
@@ -301,18 +302,18 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has a process of the cluster hang, or go on: what it is asked meanwhile waits.
+    /// Suspends or resumes a process of the cluster. Requests to a suspended process block.
     pub fn hang(&self, part: Part, hangs: bool) {
         use rustix::process::{Pid, Signal, kill_process};
         let signal = if hangs { Signal::STOP } else { Signal::CONT };
         for (_, process) in self.running.iter().filter(|(known, _)| *known == part) {
             let pid = i32::try_from(process.child.id()).ok().and_then(Pid::from_raw);
-            // It may have ended by itself.
+            // The process may already have exited.
             let _ = pid.map(|pid| kill_process(pid, signal));
         }
     }
 
-    /// The id of a process of the cluster.
+    /// Returns the process id of a component.
     #[must_use]
     pub fn pid(&self, part: Part) -> Option<u32> {
         self.running.iter().find(|(known, _)| *known == part).map(|(_, process)| process.child.id())
@@ -340,34 +341,34 @@ impl Cluster {
         }
     }
 
-    /// Log of a process.
+    /// Returns the path of a component's log.
     #[must_use]
     pub fn log_path(&self, part: Part) -> PathBuf {
         self.folder.join(format!("{}.log", part.program()))
     }
 
-    /// Each request that the API server has answered, a line of JSON each.
+    /// Returns the path of the audit log, which has one JSON line per answered request.
     #[must_use]
     pub fn audit_log(&self) -> PathBuf {
         self.folder.join("audit.log")
     }
 
-    /// How one becomes its administrator.
+    /// Returns the path of the administrator's kubeconfig.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.folder.join("kubeconfig")
     }
 
-    /// Its name, which is that of its context as well.
+    /// Returns the name of the cluster, which is also the name of its kubeconfig context.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Runs kubectl with `input`, and returns what it prints.
+    /// Runs kubectl with `input` on standard input, and returns its standard output.
     ///
     /// # Errors
-    /// [`KubernetesError::Refused`] with what it said.
+    /// [`KubernetesError::Refused`] with kubectl's error output.
     pub fn kubectl(&self, arguments: &[&str], input: &str) -> Result<String, KubernetesError> {
         let program = self.tools.program("kubectl");
         let mut child = Command::new(&program)
@@ -380,7 +381,7 @@ impl Cluster {
             .spawn()
             .map_err(file(&program, "start"))?;
         if let Some(mut pipe) = child.stdin.take() {
-            // One that does not read all of it says why.
+            // If kubectl exits without reading all input, its error output gives the reason.
             let _ = pipe.write_all(input.as_bytes());
         }
         let output = child.wait_with_output().map_err(file(&program, "hear"))?;
@@ -391,13 +392,13 @@ impl Cluster {
         Err(KubernetesError::Refused { arguments: arguments.join(" "), said })
     }
 
-    /// The command that this cluster is talked to with.
+    /// Returns the path of the `kubectl` binary.
     #[must_use]
     pub fn kubectl_path(&self) -> PathBuf {
         self.tools.program("kubectl")
     }
 
-    /// Has the API server know `CodecoApp` and `EdgeCluster`, and waits until it does.
+    /// Installs the `CodecoApp` and `EdgeCluster` CRDs, and waits until they are established.
     ///
     /// # Errors
     /// [`KubernetesError::Refused`].
@@ -414,11 +415,11 @@ impl Cluster {
     pub fn add_nodes(&self, nodes: &[PlayedNode]) -> Result<(), KubernetesError> {
         let items: Vec<serde_json::Value> = nodes.iter().map(PlayedNode::object).collect();
         let list = serde_json::json!({ "apiVersion": "v1", "kind": "List", "items": items });
-        // Those of an earlier start are there already.
+        // Use `apply`, because nodes from an earlier start may already exist.
         self.kubectl(&["apply", "-f", "-"], &list.to_string())?;
         let (mut last, mut since) = (usize::MAX, Instant::now());
         loop {
-            // `kubectl wait` asks for one after the other: a minute for some hundred.
+            // `kubectl wait` checks nodes one by one, which takes a minute for a few hundred.
             let found = self.kubectl(&["get", "nodes", NODES_READY], "")?;
             let waiting = found.lines().filter(|ready| *ready != "True").count();
             if waiting == 0 {
@@ -440,7 +441,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // The others have nothing to lose.
+        // Only etcd has state to save; the other components can be killed.
         for part in [Part::Scheduler, Part::Kwok, Part::ControllerManager, Part::ApiServer] {
             self.kill(part);
         }
@@ -465,7 +466,7 @@ impl PlayedNode {
     }
 }
 
-/// JSON is YAML as well.
+/// A kubeconfig file. It is written as JSON, which is valid YAML.
 #[derive(Debug, Serialize)]
 struct Kubeconfig {
     #[serde(rename = "apiVersion")]
@@ -478,7 +479,7 @@ struct Kubeconfig {
     contexts: Vec<serde_json::Value>,
 }
 
-/// Processes of a cluster in the same folder whose starter was killed.
+/// Kills processes left over from an earlier cluster in the same folder whose parent was killed.
 fn end_left_behind(folder: &Path) {
     let marks = [folder.join("etcd"), folder.join("certificates"), folder.join("kubeconfig")];
     let marks = marks.map(|path| format!("={}", path.display()));
@@ -491,13 +492,13 @@ fn end_left_behind(folder: &Path) {
         let line = String::from_utf8_lossy(&line);
         let ours = line.split('\0').any(|argument| marks.iter().any(|mark| argument.ends_with(mark)));
         if let Some(pid) = rustix::process::Pid::from_raw(pid).filter(|_| ours) {
-            // It may have ended by itself.
+            // The process may already have exited.
             let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
         }
     }
 }
 
-/// One file with the contexts of several clusters; the first is the current one.
+/// Writes one kubeconfig with the contexts of several clusters. The first is the current context.
 ///
 /// # Errors
 /// [`KubernetesError::Local`].
@@ -522,7 +523,7 @@ pub fn merged_kubeconfig(clusters: &[Cluster], path: &Path) -> Result<(), Kubern
     write_secret(path, &text)
 }
 
-/// For this user alone: whoever reads it is the administrator of the cluster.
+/// Writes a file that only this user can read, because it grants administrator access to the cluster.
 fn write_secret(path: &Path, text: &str) -> Result<(), KubernetesError> {
     let failed = |error| file(path, "write")(std::io::Error::other(error));
     Ok(write_private(path, text.as_bytes()).map_err(failed)?)

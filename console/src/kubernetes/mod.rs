@@ -1,8 +1,8 @@
-//! Kubernetes clusters on this machine, without containers: for trials by hand, for tests, for benchmarks.
+//! Local Kubernetes clusters without containers, for manual trials, tests and benchmarks.
 //!
-//! Each cluster is an etcd, an API server, a controller manager, and kwok, which plays the kubelets of as many nodes as are
-//! wanted. Nothing of the API is imitated: the programs are Kubernetes' own, built once from their Go modules
-//! (`tests/kubernetes/go.mod`) into the user's cache folder.
+//! Each cluster consists of etcd, an API server, a controller manager, and kwok, which simulates the kubelets
+//! of any number of nodes. The API is not mocked: the programs are the real ones, built once from their Go
+//! modules (`tests/kubernetes/go.mod`) into the user's cache folder.
 
 mod cluster;
 mod tools;
@@ -12,34 +12,34 @@ pub use tools::Tools;
 
 use crate::local::LocalError;
 
-/// Why there is no cluster, or what it refused.
+/// An error from starting or using a local Kubernetes cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum KubernetesError {
     /// A program that Kubernetes needs is not installed.
     #[error("{program} is not on the PATH: {remedy}")]
     Missing {
-        /// Which.
+        /// Name of the program.
         program: &'static str,
-        /// Where to get it.
+        /// Installation hint.
         remedy: &'static str,
     },
     /// A program could not be built.
     #[error("go cannot build {program}:\n{said}")]
     Build {
-        /// Which.
+        /// Name of the program.
         program: &'static str,
-        /// The end of what go said.
+        /// Last lines of go's error output.
         said: String,
     },
-    /// Files, ports, processes.
+    /// An error with a file, port or process.
     #[error(transparent)]
     Local(#[from] LocalError),
     /// An API server was not ready in time.
     #[error("the API server of {cluster} does not answer: {said}; its log is {log}")]
     Silent {
-        /// Whose.
+        /// Name of the cluster.
         cluster: String,
-        /// What kubectl said last.
+        /// Last error output of kubectl.
         said: String,
         /// The log of the server.
         log: std::path::PathBuf,
@@ -47,9 +47,9 @@ pub enum KubernetesError {
     /// kubectl failed.
     #[error("kubectl {arguments}: {said}")]
     Refused {
-        /// What was asked.
+        /// Arguments of kubectl.
         arguments: String,
-        /// What it said.
+        /// Error output of kubectl.
         said: String,
     },
 }

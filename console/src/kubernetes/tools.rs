@@ -1,4 +1,4 @@
-//! Programs of Kubernetes, built from their Go modules into the user's cache folder.
+//! Builds the Kubernetes programs from their Go modules into the user's cache folder.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use crate::local::file;
 const GO_MOD: &str = include_str!("../../../tests/kubernetes/go.mod");
 const GO_SUM: &str = include_str!("../../../tests/kubernetes/go.sum");
 
-/// Programs and their packages, those that are needed first.
+/// The programs and their Go packages, in the order in which they are needed.
 const PROGRAMS: [(&str, &str); 7] = [
     ("kube-apiserver", "k8s.io/kubernetes/cmd/kube-apiserver"),
     ("kubectl", "k8s.io/kubernetes/cmd/kubectl"),
@@ -24,7 +24,7 @@ const PROGRAMS: [(&str, &str); 7] = [
     ("kubelet", "k8s.io/kubernetes/cmd/kubelet"),
 ];
 
-/// What kwok has nodes and pods go through, in its module.
+/// The kwok stages (lifecycle steps of nodes and pods), as paths within its module.
 const STAGES: [&str; 5] = [
     "node/fast/node-initialize.yaml",
     "node/heartbeat-with-lease/node-heartbeat-with-lease.yaml",
@@ -33,7 +33,7 @@ const STAGES: [&str; 5] = [
     "pod/fast/pod-delete.yaml",
 ];
 
-/// Names the folder for the programs; the user's cache folder if it is not set.
+/// Environment variable that sets the folder for the programs. The default is the user's cache folder.
 const FOLDER_VARIABLE: &str = "CODECO_KUBERNETES_TOOLS";
 
 /// The programs, ready to run.
@@ -63,7 +63,8 @@ fn cache_folder() -> PathBuf {
 }
 
 impl Tools {
-    /// Finds the programs, or builds them: that takes some ten minutes on two cores, once. `say` is told what is going on.
+    /// Finds the programs, or builds them. The first build takes about ten minutes on two cores. Progress
+    /// messages go to `report`.
     ///
     /// # Errors
     /// [`KubernetesError`]: Go or etcd is missing, or something cannot be built.
@@ -92,7 +93,7 @@ impl Tools {
         Ok(tools)
     }
 
-    /// Everything that this machine lacks for [`Tools::ready`], for people. Builds nothing.
+    /// Describes the prerequisites of [`Tools::ready`] that this machine lacks. Builds nothing.
     #[must_use]
     pub fn missing() -> Option<String> {
         let is_built = cache_folder().join("built").is_file();
@@ -119,8 +120,9 @@ impl Tools {
             say(&format!("building {program} ({number} of {all}; once, and the first takes minutes)"));
             let out = self.program(program);
             let mut go = Command::new("go");
-            // Debug information would be dropped by the linker (`-w`), and the compiler spends much of its time collecting
-            // garbage. Neither setting changes the machine code, which benchmarks compare ours with.
+            // Speed up the build: the linker would drop debug information anyway (`-w`), and the compiler
+            // spends much of its time in garbage collection. Neither setting changes the machine code,
+            // against which the benchmarks compare CODECO.
             go.args(["build", "-mod=readonly", "-gcflags=all=-dwarf=false", "-ldflags", &flags, "-o"]);
             go.arg(out).arg(package).env("GOGC", "400").env("GOMEMLIMIT", "2GiB");
             run_go(&mut go, source, program)?;
@@ -140,19 +142,19 @@ impl Tools {
         Ok(())
     }
 
-    /// A program by its name, such as `kubectl`.
+    /// Returns the path of a program, such as `kubectl`.
     #[must_use]
     pub fn program(&self, name: &str) -> PathBuf {
         if name == "etcd" { self.etcd.clone() } else { self.folder.join("bin").join(name) }
     }
 
-    /// What kwok has nodes and pods go through.
+    /// Returns the path of the file with the kwok stages.
     pub(super) fn stages(&self) -> PathBuf {
         self.folder.join("stages.yaml")
     }
 }
 
-/// That of Kubernetes among the modules.
+/// Returns the Kubernetes version named in `go.mod`.
 fn version() -> &'static str {
     let line = GO_MOD.lines().find_map(|line| line.trim().strip_prefix("k8s.io/kubernetes "));
     line.and_then(|rest| rest.split_whitespace().next()).unwrap_or("v1.0.0")

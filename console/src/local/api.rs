@@ -1,4 +1,4 @@
-//! The API of a running fleet, for programs that ask it often.
+//! API client for programs that poll a running fleet.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::contexts::Context;
 use crate::object;
 
-/// Asks what `codeco get` asks, over a connection that is kept.
+/// Makes the same requests as `codeco get`, over a persistent connection.
 pub struct Api(Client);
 
 impl fmt::Debug for Api {
@@ -21,10 +21,10 @@ impl fmt::Debug for Api {
 }
 
 impl Api {
-    /// Connects when it is asked something: the hub, or else one of the `members`.
+    /// Creates a client. On the first request it connects to the hub, or else to one of the `members`.
     ///
     /// # Errors
-    /// The part of `access` that is not usable.
+    /// A description of the invalid part of `access`.
     pub fn new(access: &AdminAccess, members: Vec<String>) -> Result<Self, String> {
         let context = Context {
             name: "local".into(),
@@ -36,7 +36,7 @@ impl Api {
         Client::new(&context).map(Self).map_err(|failure| failure.to_text())
     }
 
-    /// The objects of a kind, such as `replicas`; of the default namespace, where they have one.
+    /// Lists the objects of a kind, such as `replicas`. Namespaced kinds use the default namespace.
     ///
     /// # Errors
     /// The message that `codeco get` would print.

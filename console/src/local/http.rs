@@ -1,4 +1,4 @@
-//! The little HTTP that health and metrics need.
+//! A minimal HTTP client for the health and metrics endpoints.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -7,9 +7,9 @@ use std::time::Duration;
 /// One HTTP GET over loopback, for health and metrics. Returns status and body.
 ///
 /// # Errors
-/// What the system says, or that the answer is no HTTP.
+/// An I/O error, or a response that is not HTTP.
 pub fn get(address: SocketAddr, path: &str) -> io::Result<(u16, String)> {
-    // HTTP/1.0 has no chunks: the body is all that comes until the end (RFC 9112, 7.1).
+    // HTTP/1.0 has no chunked encoding: the body extends to the end of the stream (RFC 9112, 7.1).
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_millis(500))?;
     stream.set_read_timeout(Some(Duration::from_secs(3)))?;
     write!(stream, "GET {path} HTTP/1.0\r\nhost: {address}\r\nconnection: close\r\n\r\n")?;

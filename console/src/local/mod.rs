@@ -1,7 +1,8 @@
-//! A fleet of real processes on this machine's loopback: for `codeco dev`, for end-to-end tests, for benchmarks.
+//! A fleet of real processes on this machine's loopback, for `codeco dev`, end-to-end tests and benchmarks.
 //!
-//! Everything is in one folder: a second start with the same folder is the same fleet again. Each process holds the
-//! read end of a pipe whose other end is here; when this process goes, however it goes, they stop in order.
+//! All state is in one folder, so a second start with the same folder resumes the same fleet. Each child
+//! holds the read end of a pipe from this process, and shuts down gracefully when this process exits for any
+//! reason.
 
 mod api;
 mod http;
@@ -34,45 +35,45 @@ pub use process::describe;
 pub(crate) use process::{Process, end};
 use process::{ended, wait_ready};
 
-/// How long a process may take to become ready, also where a hundred start on two cores.
+/// Timeout for a process to become ready. Long enough for a hundred processes starting on two cores.
 const READY_DEADLINE: Duration = Duration::from_secs(90);
-/// How long processes may take to stop in order.
+/// Timeout for a graceful shutdown.
 const STOP_DEADLINE: Duration = Duration::from_secs(15);
-/// A log longer than this is set aside at the next start.
+/// A log larger than this is rotated at the next start.
 const LOG_MAX: u64 = 8 << 20;
 
-/// What fleet to run.
+/// Configuration of a local fleet.
 #[derive(Debug, Clone)]
 pub struct LocalOptions {
-    /// Program and first arguments that end up in `codeco`.
+    /// Program and leading arguments that invoke `codeco`.
     pub program: Vec<OsString>,
-    /// Folder for everything.
+    /// Folder for all state and logs.
     pub state: PathBuf,
     /// Number of clusters.
     pub clusters: u32,
-    /// Number of nodes in each.
+    /// Number of nodes per cluster.
     pub nodes: u32,
-    /// What starts replicas.
+    /// Runtime that runs the replicas.
     pub runtime: RuntimeKind,
-    /// Whether faults may be injected.
+    /// True if fault injection is allowed.
     pub faults: bool,
-    /// Further arguments of every agent.
+    /// Extra arguments for every agent.
     pub agent_args: Vec<OsString>,
-    /// Further arguments of the hub.
+    /// Extra arguments for the hub.
     pub hub_args: Vec<OsString>,
 }
 
-/// Why a local fleet cannot be run.
+/// An error from running a local fleet.
 #[derive(Debug, thiserror::Error)]
 pub enum LocalError {
-    /// A file or folder.
+    /// An operation on a file or folder failed.
     #[error("{path}: cannot {action}: {source}")]
     File {
-        /// Which.
+        /// Path of the file or folder.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// Another fleet uses the folder.
@@ -80,29 +81,29 @@ pub enum LocalError {
         "{0} is in use by another `codeco dev`: stop that one first, or name another folder with --state"
     )]
     InUse(PathBuf),
-    /// A process ended before it was ready.
+    /// A process exited before it was ready.
     #[error("{name} ended with {status} before it was ready; the end of its log, {log}, says:\n{tail}")]
     Ended {
-        /// Which.
+        /// Name of the process.
         name: String,
-        /// How.
+        /// Exit status.
         status: ExitStatus,
-        /// Its log.
+        /// Path of its log.
         log: PathBuf,
-        /// The end of it.
+        /// Last lines of the log.
         tail: String,
     },
     /// A process was not ready in time.
     #[error("{name} was not ready within {} s: {why}; see {log}", READY_DEADLINE.as_secs())]
     NotReady {
-        /// Which.
+        /// Name of the process.
         name: String,
-        /// What it says of itself.
+        /// Result of the last readiness probe.
         why: String,
-        /// Its log.
+        /// Path of its log.
         log: PathBuf,
     },
-    /// The hub's API.
+    /// The hub's API did not create a join token.
     #[error("the hub did not make a join token: {0}")]
     Api(String),
     /// No free port.
@@ -113,64 +114,64 @@ pub enum LocalError {
 /// An agent of the fleet.
 #[derive(Debug)]
 pub struct LocalAgent {
-    /// Its cluster.
+    /// Name of the agent's cluster.
     pub cluster: String,
-    /// Its name within it.
+    /// Name of the node within the cluster.
     pub name: String,
-    /// Its state.
+    /// State folder.
     pub state: PathBuf,
     ports: AgentPorts,
     host: IpAddr,
     launcher: Vec<OsString>,
-    /// Of this one alone.
+    /// Extra arguments for this agent only.
     arguments: Vec<OsString>,
     process: Option<Process>,
 }
 
 impl LocalAgent {
-    /// Process id while it runs.
+    /// Returns the process id while the agent runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(|process| process.child.id())
     }
 
-    /// Where it serves /readyz and /metrics.
+    /// Returns the address that serves /readyz and /metrics.
     #[must_use]
     pub fn http(&self) -> SocketAddr {
         SocketAddr::new(self.host, self.ports.http)
     }
 
-    /// Where it serves the API.
+    /// Returns the address of the API.
     #[must_use]
     pub fn api(&self) -> SocketAddr {
         SocketAddr::new(self.host, self.ports.api)
     }
 
-    /// Where it listens for QUIC.
+    /// Returns the QUIC address.
     #[must_use]
     pub fn udp(&self) -> SocketAddr {
         SocketAddr::new(self.host, self.ports.udp)
     }
 
-    /// As people call it.
+    /// Returns the name as `CLUSTER/NODE`.
     #[must_use]
     pub fn full_name(&self) -> String {
         format!("{}/{}", self.cluster, self.name)
     }
 }
 
-/// A process that has ended by itself, or was killed.
+/// A process that has exited or was killed.
 #[derive(Debug, Clone)]
 pub struct Died {
-    /// Which: `None` is the hub.
+    /// Index of the agent, or `None` for the hub.
     pub agent: Option<usize>,
-    /// As people call it.
+    /// Display name.
     pub name: String,
-    /// How.
+    /// Exit status.
     pub status: ExitStatus,
 }
 
-/// See the module.
+/// A hub and agents that run as child processes. Dropping the fleet stops them.
 #[derive(Debug)]
 pub struct LocalFleet {
     options: LocalOptions,
@@ -182,7 +183,7 @@ pub struct LocalFleet {
 }
 
 impl LocalFleet {
-    /// Makes the folder, and chooses addresses. Nothing runs yet.
+    /// Creates the folder and chooses addresses. No process is started yet.
     ///
     /// # Errors
     /// [`LocalError`].
@@ -223,14 +224,15 @@ impl LocalFleet {
         Ok(Self { options, hub_ports, hub_host, hub: None, agents, _lock: lock })
     }
 
-    /// Has all members listen at another address of this machine than loopback: before anything is started.
+    /// Makes all members listen on another local address instead of loopback. Call before starting any
+    /// process.
     pub fn host_at(&mut self, host: IpAddr) {
         self.hub_host = host;
         self.agents.iter_mut().for_each(|agent| agent.host = host);
     }
 
-    /// Has the agents of a cluster run pods on the nodes of a Kubernetes cluster that have their names: before anything is
-    /// started, and for each cluster.
+    /// Makes the agents of a cluster run pods on the Kubernetes nodes with the same names. Call for each
+    /// cluster, before starting any process.
     pub fn run_pods(&mut self, cluster: &str, kubeconfig: &Path) {
         self.options.runtime = RuntimeKind::Kubernetes;
         for agent in self.agents.iter_mut().filter(|agent| agent.cluster == cluster) {
@@ -238,26 +240,26 @@ impl LocalFleet {
         }
     }
 
-    /// Gives one agent further arguments: before it is started.
+    /// Adds arguments for one agent. Call before starting the agent.
     pub fn tell_agent(&mut self, at: usize, arguments: impl IntoIterator<Item: Into<OsString>>) {
         self.agents[at].arguments.extend(arguments.into_iter().map(Into::into));
     }
 
-    /// Gives the hub a further argument: before it is started.
+    /// Adds an argument for the hub. Call before starting the hub.
     pub fn tell_hub(&mut self, argument: OsString) {
         self.options.hub_args.push(argument);
     }
 
-    /// Starts one agent by another program, such as `ip netns exec NAME`, that puts it where `host` is its address. The
-    /// program must become the agent, not wait for it.
+    /// Sets a launcher for one agent, such as `ip netns exec NAME`, and the agent's address `host` in that
+    /// environment. The launcher must exec the agent, not fork it.
     pub fn place_agent(&mut self, at: usize, launcher: Vec<OsString>, host: IpAddr) {
         (self.agents[at].launcher, self.agents[at].host) = (launcher, host);
     }
 
-    /// Starts hub and agents and waits until all are ready. Returns how long that took.
+    /// Starts the hub and the agents, and waits until all are ready. Returns the time taken.
     ///
     /// # Errors
-    /// [`LocalError`]; what runs already is stopped when the fleet is dropped.
+    /// [`LocalError`]. Processes that were already started are stopped when the fleet is dropped.
     pub fn start(&mut self) -> Result<Duration, LocalError> {
         let began = Instant::now();
         self.start_hub()?;
@@ -301,7 +303,7 @@ impl LocalFleet {
         wait_ready("hub", http, &log, self.hub.as_mut())
     }
 
-    /// Starts one agent; one that has no certificate yet gets a join token. Does not wait.
+    /// Starts one agent, with a join token if it has no certificate yet. Does not wait.
     ///
     /// # Errors
     /// [`LocalError`].
@@ -332,9 +334,9 @@ impl LocalFleet {
             ("--cpu", "4".into()),
             ("--memory", "4Gi".into()),
             ("--power-watts", power_of(at, cloud).into()),
-            // All of them share this machine's.
+            // All agents would read the same RAPL counters of this machine.
             ("--rapl", "none".into()),
-            // At the edge the first node of a cluster is the one in a locked room.
+            // In an edge cluster, the first node represents a machine in a locked room.
             ("--security", if cloud || agent.name == "node-1" { "High" } else { "Good" }.into()),
             ("--compliance", if cloud { "Medium" } else { "High" }.into()),
             ("--portability", if cloud { "High" } else { "Medium" }.into()),
@@ -374,7 +376,8 @@ impl LocalFleet {
         wait_ready(&name, agent.http(), &log, agent.process.as_mut())
     }
 
-    /// Whether an agent founds the electorate of its cluster: the first one, as long as no other has ever joined.
+    /// Returns `true` if the agent founds its cluster's electorate: it is the first agent, and no agent of
+    /// the cluster has ever joined.
     fn founds(&self, at: usize) -> bool {
         let cluster = &self.agents[at].cluster;
         let mut of_cluster = self.agents.iter().enumerate().filter(|(_, agent)| agent.cluster == *cluster);
@@ -398,7 +401,7 @@ impl LocalFleet {
         client.create_token(&request).map(|made| made.token).map_err(|e| LocalError::Api(e.to_text()))
     }
 
-    /// How to reach the API as administrator.
+    /// Returns the administrator's API credentials.
     ///
     /// # Errors
     /// [`LocalError::File`] before the hub has first run.
@@ -435,7 +438,8 @@ impl LocalFleet {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log)
-            // A Ctrl-C at the terminal is for us: we stop the others in order.
+            // A separate process group keeps Ctrl-C from the children, so that this process can stop them in
+            // order.
             .process_group(0);
         if let Some(token) = token {
             command.env("CODECO_JOIN", token);
@@ -451,7 +455,7 @@ impl LocalFleet {
         &self.agents
     }
 
-    /// Where the agents serve the API: one of each cluster first.
+    /// Returns the agents' API URLs, starting with one agent from each cluster.
     #[must_use]
     pub fn apis(&self) -> Vec<String> {
         let mut agents: Vec<&LocalAgent> = self.agents.iter().collect();
@@ -465,44 +469,44 @@ impl LocalFleet {
         self.hub.as_ref().map(|process| process.child.id())
     }
 
-    /// Where the hub serves /readyz and /metrics.
+    /// Returns the hub's address for /readyz and /metrics.
     #[must_use]
     pub fn hub_http(&self) -> SocketAddr {
         SocketAddr::new(self.hub_host, self.hub_ports.http)
     }
 
-    /// Where the hub listens for QUIC.
+    /// Returns the hub's QUIC address.
     #[must_use]
     pub fn hub_udp(&self) -> SocketAddr {
         SocketAddr::new(self.hub_host, self.hub_ports.udp)
     }
 
-    /// State of the hub.
+    /// Returns the hub's state folder.
     #[must_use]
     pub fn hub_state(&self) -> PathBuf {
         self.options.state.join("hub")
     }
 
-    /// Log of a process: `hub`, or `CLUSTER-NODE`.
+    /// Returns the log path of a process; `name` is `hub` or `CLUSTER-NODE`.
     #[must_use]
     pub fn log_path(&self, name: &str) -> PathBuf {
         self.options.state.join("logs").join(format!("{name}.log"))
     }
 
-    /// Kills an agent (`None`: the hub) with SIGKILL, as a crash would, and waits for its end.
+    /// Kills an agent (or the hub, for `None`) with SIGKILL, as in a crash, and waits for it to exit.
     pub fn kill(&mut self, agent: Option<usize>) {
         let process = match agent {
             Some(at) => self.agents[at].process.take(),
             None => self.hub.take(),
         };
         if let Some(mut process) = process {
-            // It may have ended by itself just now.
+            // The process may already have exited.
             let _ = process.child.kill();
             let _ = process.child.wait();
         }
     }
 
-    /// Processes that have ended since the last call, without having been stopped here.
+    /// Returns the processes that have exited since the last call, except those stopped through this fleet.
     pub fn reap(&mut self) -> Vec<Died> {
         let mut died = Vec::new();
         if let Some(status) = ended(&mut self.hub) {
@@ -516,13 +520,13 @@ impl LocalFleet {
         died
     }
 
-    /// Ends the guards whose agents were not there to do it: one that has died leaves its guard, which keeps what may
-    /// run without an agent.
+    /// Stops the guards left by agents that died. Such a guard still runs the replicas that may run without
+    /// an agent.
     fn end_guards(&self, killed: &mut Vec<String>) {
         if self.options.runtime != RuntimeKind::Process {
             return;
         }
-        // A thread of its own, because the caller may be inside an asynchronous runtime, where none can be entered.
+        // Use a separate thread: the caller may be inside an async runtime, and runtimes cannot be nested.
         let left = std::thread::scope(|scope| {
             let ending = scope.spawn(|| {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
@@ -538,8 +542,8 @@ impl LocalFleet {
         killed.extend(left.unwrap_or_else(|| vec!["guards".into()]));
     }
 
-    /// Stops agents, then the hub, each in order; what does not end in time is killed. Returns the names of
-    /// those, and of guards that are still stopping their replicas.
+    /// Stops the agents and then the hub gracefully, and kills any process that does not exit in time.
+    /// Returns the names of the killed processes, and of guards that are still stopping their replicas.
     pub fn stop(&mut self) -> Vec<String> {
         let mut killed = Vec::new();
         let mut agents: Vec<(String, Process)> = self
@@ -562,7 +566,8 @@ impl Drop for LocalFleet {
     }
 }
 
-/// With three clusters or more, the last one plays a cloud: cheap, hungry, of lower compliance, in another region.
+/// With three or more clusters, the last one represents a cloud: cheap, power-hungry, less compliant and in
+/// another region.
 fn is_cloud(cluster: &str, clusters: u32) -> bool {
     clusters >= 3 && cluster == format!("edge-{clusters}")
 }
@@ -580,7 +585,8 @@ fn cluster_labels(cluster: &str, cloud: bool) -> [String; 3] {
     ]
 }
 
-/// Nodes are numbered along a road: each watches its own stretch, with a camera at the edge.
+/// Returns a node's labels. Nodes are numbered along a road, and each edge node covers one stretch with a
+/// camera.
 fn node_labels(cluster: &str, node: &str, cloud: bool) -> Vec<String> {
     let number = node.rsplit('-').next().unwrap_or_default();
     let mut labels = vec![format!("topology.kubernetes.io/zone={cluster}-{number}")];

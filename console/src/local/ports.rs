@@ -1,4 +1,4 @@
-//! Free ports on loopback, chosen once and kept.
+//! Chooses free loopback ports and remembers them across starts.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{LocalError, loopback};
 
-/// Addresses, kept so that a second start uses the same.
+/// The ports of a fleet, saved so that a second start reuses them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Ports {
     pub(super) hub: Option<HubPorts>,
@@ -29,20 +29,21 @@ pub(super) struct AgentPorts {
     pub(super) http: u16,
 }
 
-/// Where ports are looked for: below those the system hands to outgoing connections (32768 and up on Linux), any of which
-/// could take a port between its choice and its use.
+/// Start of the port range. It lies below the ephemeral range (32768 and up on Linux), where an outgoing
+/// connection could take a port between its selection and its use.
 const FIRST: u32 = 20_000;
 const COUNT: u32 = 12_000;
-/// Ports that processes started one after the other look at before they meet: two small fleets.
+/// Distance between the starting points of processes with consecutive ids: enough ports for two small fleets.
 const STRIDE: u32 = 40;
-/// Names the number among them at which this process begins. Programs that run several fleets at a time give each a range, so
-/// that a port whose process is away for a while is not taken by another fleet.
+/// Environment variable with the offset in the port range at which this process starts searching. Programs
+/// that run several fleets at once give each its own range, so that no fleet takes the port of another
+/// fleet's stopped process.
 pub const PORTS_FROM: &str = "CODECO_PORTS_FROM";
 /// Number of ports to choose from.
 pub const PORTS: u32 = COUNT;
 
-/// The first free port from here on. Each is tried once in the life of this process, and every process begins elsewhere,
-/// so that fleets started at the same time do not choose the same.
+/// Returns the next free port. Each port is tried once per process, and each process starts at a different
+/// offset, so that fleets started at the same time do not collide.
 fn free(is_free: fn(u16) -> bool) -> Result<u16, LocalError> {
     static TRIED: AtomicU32 = AtomicU32::new(0);
     let told = std::env::var(PORTS_FROM).ok().and_then(|text| text.parse::<u32>().ok());
@@ -65,7 +66,7 @@ pub(crate) fn free_tcp() -> Result<u16, LocalError> {
     free(tcp_is_free)
 }
 
-/// An address on loopback that nobody uses, for TCP and for UDP.
+/// Returns a loopback address whose port is free for both TCP and UDP.
 ///
 /// # Errors
 /// [`LocalError::Port`] if every port is taken.

@@ -1,4 +1,4 @@
-//! Processes of a local fleet: their start, their readiness, their end.
+//! Readiness checks and shutdown for the processes of a local fleet.
 
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
@@ -15,7 +15,7 @@ use super::{LocalError, READY_DEADLINE, STOP_DEADLINE};
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) child: Child,
-    /// Its end of the pipe that keeps it running.
+    /// Write end of the child's stdin pipe. The child exits when it is closed.
     pub(crate) _alive: Option<ChildStdin>,
 }
 
@@ -25,11 +25,11 @@ pub(super) fn ended(process: &mut Option<Process>) -> Option<ExitStatus> {
     Some(status)
 }
 
-/// Asks all to stop at once, and waits for each.
+/// Sends SIGTERM to all processes at once, then waits for each.
 pub(crate) fn end(processes: &mut Vec<(String, Process)>, killed: &mut Vec<String>) {
     for (_, process) in processes.iter() {
         if let Some(pid) = i32::try_from(process.child.id()).ok().and_then(Pid::from_raw) {
-            // It may have ended by itself.
+            // The process may already have exited.
             let _ = kill_process(pid, Signal::TERM);
         }
     }
@@ -50,7 +50,7 @@ pub(crate) fn end(processes: &mut Vec<(String, Process)>, killed: &mut Vec<Strin
     }
 }
 
-/// How a process ended, for people.
+/// Describes an exit status for display.
 #[must_use]
 pub fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {

@@ -1,4 +1,4 @@
-//! Actors in a table.
+//! Table rows for actors.
 
 use codeco_protocol::api::{ActorState, ActorView};
 use codeco_protocol::units::{Micros, WallTime};
@@ -44,7 +44,7 @@ impl Row for ActorView {
         ]
     }
 
-    /// The name, or `member/name`.
+    /// Matches the name or `member/name`.
     fn is_called(&self, name: &str) -> bool {
         self.name == name || format!("{}/{}", self.member, self.name) == name
     }

@@ -1,4 +1,4 @@
-//! Applications in a table.
+//! Table rows for applications.
 
 use codeco_protocol::api::{AppPhase, AppView};
 use codeco_protocol::units::WallTime;

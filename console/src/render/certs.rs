@@ -1,4 +1,4 @@
-//! Certificates in a table.
+//! Table rows for certificates.
 
 use codeco_protocol::api::{CertState, CertView, rfc3339};
 use codeco_protocol::units::WallTime;
@@ -47,7 +47,7 @@ impl Row for CertView {
         ]
     }
 
-    /// `cluster/node`, the id, or the serial number.
+    /// Matches `cluster/node`, the member id or the serial number.
     fn is_called(&self, name: &str) -> bool {
         self.member == name || self.id.to_string() == name || self.serial.as_deref() == Some(name)
     }

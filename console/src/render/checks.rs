@@ -1,4 +1,4 @@
-//! Checks of `doctor` in a table.
+//! Table rows for the checks of `doctor`.
 
 use codeco_protocol::api::{CheckView, Verdict};
 use codeco_protocol::units::WallTime;

@@ -1,4 +1,4 @@
-//! Clusters in a table.
+//! Table rows for clusters.
 
 use codeco_protocol::api::{ClusterStatus, ClusterView, ConditionStatus, ElectorateView};
 use codeco_protocol::units::WallTime;
@@ -6,7 +6,7 @@ use codeco_protocol::units::WallTime;
 use super::numbers::age;
 use super::{Cell, Column, Row, Tone};
 
-/// The voters by name; those that do not answer are marked.
+/// Lists the voters by name, marking witnesses and unresponsive voters.
 pub(crate) fn voters(electorate: &ElectorateView) -> String {
     let voters = electorate.voters.iter().map(|voter| {
         let role = if voter.witness { " (witness)" } else { "" };
@@ -16,7 +16,7 @@ pub(crate) fn voters(electorate: &ElectorateView) -> String {
     voters.collect::<Vec<_>>().join(", ")
 }
 
-/// How a cluster stands, and the conditions that hold about it, as in `Degraded,Braked`.
+/// Formats a cluster's status and its true conditions, as in `Degraded,Braked`.
 pub(crate) fn status(cluster: &ClusterView) -> String {
     let holding = cluster.conditions.iter().filter(|condition| condition.status == ConditionStatus::True);
     let words = std::iter::once(format!("{:?}", cluster.status)).chain(holding.map(|c| c.kind.clone()));

@@ -1,4 +1,4 @@
-//! Decisions in a table.
+//! Table rows for decisions.
 
 use codeco_protocol::api::DecisionView;
 use codeco_protocol::units::WallTime;
@@ -40,7 +40,7 @@ impl Row for DecisionView {
         ]
     }
 
-    /// The id, or the name of the application or of the replica.
+    /// Matches the decision id, the application name or the replica name.
     fn is_called(&self, name: &str) -> bool {
         let replica = format!("{}/{}-{}", self.app, self.service, self.index);
         self.id.to_string() == name || self.app.as_str() == name || replica == name

@@ -1,14 +1,14 @@
-//! The fields in which two manifests differ.
+//! Renders the differences between two manifests.
 
 use codeco_protocol::api::{DIFFERENCES_MAX, Difference};
 use serde_json::Value;
 
 use super::clean;
 
-/// Most characters of a value; `-o json` has all.
+/// Maximum number of characters shown of a value. `-o json` shows the full value.
 const VALUE_MAX: usize = 200;
 
-/// A line for each.
+/// Renders one line per difference.
 pub(crate) fn lines(differences: &[Difference]) -> String {
     let line = |Difference { field, from, to }: &Difference| {
         let line = match (from.as_ref().map(short), to.as_ref().map(short)) {

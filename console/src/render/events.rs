@@ -1,4 +1,4 @@
-//! Events in a table.
+//! Table rows for events.
 
 use codeco_protocol::api::{EventType, EventView};
 use codeco_protocol::units::WallTime;
@@ -33,7 +33,7 @@ impl Row for EventView {
         ]
     }
 
-    /// `kind/name` of the object, or its name.
+    /// Matches the object's name or its `kind/name`.
     fn is_called(&self, name: &str) -> bool {
         self.object.name == name || self.object.to_string() == name
     }

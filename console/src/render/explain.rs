@@ -1,4 +1,5 @@
-//! A decision in words and numbers: who won, why, and that the parts add up. Scores are costs: the lowest wins.
+//! Renders a placement decision: the winner, the reason, and the score breakdown. Scores are costs, so the
+//! lowest wins.
 
 use std::fmt::Write as _;
 
@@ -8,7 +9,7 @@ use codeco_protocol::units::WallTime;
 use super::numbers::{age, measure, number, score, since};
 use super::{Cell, Column, Fields, Table, Tone, Width, clean};
 
-/// Everything about one decision.
+/// Renders all details of one decision.
 pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> String {
     let level = match decision.level {
         DecisionLevel::Cluster => "which cluster",
@@ -49,7 +50,7 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
     text
 }
 
-/// That a later decision has not changed where a replica is.
+/// Renders a note about a later decision that did not move the replica.
 pub(crate) fn came_to_nothing(later: &DecisionView, now: WallTime) -> String {
     let what = later.chosen.as_ref().map_or("no other place was found".to_owned(), |chosen| {
         format!("{} was chosen, and the replica is not there", clean(chosen))
@@ -58,7 +59,7 @@ pub(crate) fn came_to_nothing(later: &DecisionView, now: WallTime) -> String {
     format!("\n  later, {ago} ago: {what}: {}; `--all` shows that decision, too\n", clean(&later.reason))
 }
 
-/// Why the winner won, in one sentence.
+/// Explains in one sentence why the chosen candidate won.
 pub(crate) fn why(decision: &DecisionView) -> String {
     let Some(chosen) = &decision.chosen else {
         let feasible = decision.candidates.iter().filter(|candidate| candidate.total.is_some()).count();
@@ -98,7 +99,7 @@ pub(crate) fn why(decision: &DecisionView) -> String {
     format!("{chosen} costs {} less than {second}{because}", number(gap))
 }
 
-/// What a part was made from. What nobody knows does not pass for nothing.
+/// Formats the raw input of a score part. An unknown value is shown as `unknown`, not as zero.
 fn raw_of(part: &ScorePart) -> String {
     if part.raw == 0.0 && part.note.starts_with("unknown") {
         return "unknown".to_owned();
@@ -106,7 +107,7 @@ fn raw_of(part: &ScorePart) -> String {
     measure(part.raw, &part.unit)
 }
 
-/// A part in which one candidate is better than another.
+/// A score part in which one candidate beats another.
 struct Lead {
     name: String,
     ours: String,
@@ -114,7 +115,7 @@ struct Lead {
     by: f64,
 }
 
-/// The parts in which `winner` is better than `loser`, the largest difference first.
+/// Returns the score parts in which `winner` beats `loser`, largest difference first.
 fn lead_parts(winner: &Candidate, loser: &Candidate) -> Vec<Lead> {
     let part = |of: &Candidate, name: &str| of.parts.iter().find(|part| part.name == name).cloned();
     let raw = |part: Option<&ScorePart>| part.map_or("nothing".to_owned(), raw_of);
@@ -139,7 +140,7 @@ fn lead_parts(winner: &Candidate, loser: &Candidate) -> Vec<Lead> {
     leads
 }
 
-/// Why `name` was not chosen in `decision`. `None` if it was not looked at.
+/// Explains why `name` was not chosen in `decision`. Returns `None` if it was not considered.
 pub(crate) fn why_not(decision: &DecisionView, name: &str) -> Option<String> {
     if decision.chosen.as_deref() == Some(name) {
         return Some(format!("{name} was chosen: {}", why(decision)));
@@ -178,7 +179,7 @@ pub(crate) fn why_not(decision: &DecisionView, name: &str) -> Option<String> {
     Some(text)
 }
 
-/// The runner-up as recorded, or the best of the rest.
+/// Returns the recorded runner-up, or else the best of the other candidates.
 fn runner_up(decision: &DecisionView) -> Option<String> {
     let rest =
         decision.candidates.iter().filter(|candidate| Some(&candidate.name) != decision.chosen.as_ref());

@@ -7,7 +7,7 @@ use super::clean;
 pub(crate) struct Fields(Vec<(&'static str, String)>);
 
 impl Fields {
-    /// With one more value; nothing is shown as `-`.
+    /// Adds a field. An empty value is shown as `-`.
     #[allow(clippy::needless_pass_by_value, reason = "numbers and formatted texts are passed as they are")]
     pub(crate) fn with(mut self, name: &'static str, value: impl ToString) -> Self {
         let value = clean(&value.to_string());
@@ -15,12 +15,12 @@ impl Fields {
         self
     }
 
-    /// With a value that there need not be.
+    /// Adds a field with an optional value.
     pub(crate) fn maybe<T: ToString>(self, name: &'static str, value: Option<&T>) -> Self {
         self.with(name, value.map(ToString::to_string).unwrap_or_default())
     }
 
-    /// The lines.
+    /// Renders one line per field.
     pub(crate) fn render(&self) -> String {
         let width = self.0.iter().map(|(name, _)| name.len()).max().unwrap_or(0) + 1;
         self.0.iter().map(|(name, value)| format!("{:<width$}   {value}\n", format!("{name}:"))).collect()

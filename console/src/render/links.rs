@@ -1,4 +1,4 @@
-//! Links in a table.
+//! Table rows for links.
 
 use codeco_protocol::api::{LinkSource, LinkStatus, LinkView};
 use codeco_protocol::units::WallTime;
@@ -52,7 +52,7 @@ impl Row for LinkView {
         ]
     }
 
-    /// One of its ends, or `FROM-TO` as in `edge-1/a:edge-1/b`.
+    /// Matches either end of the link, or `FROM:TO` as in `edge-1/a:edge-1/b`.
     fn is_called(&self, name: &str) -> bool {
         self.from == name || self.to == name || format!("{}:{}", self.from, self.to) == name
     }

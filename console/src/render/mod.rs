@@ -1,4 +1,4 @@
-//! What people read: pure functions from views to text.
+//! Human-readable output: pure functions from API views to text.
 
 mod actors;
 mod apps;
@@ -28,29 +28,30 @@ pub(crate) use fields::Fields;
 pub(crate) use shadow::shadow;
 pub(crate) use table::{Cell, Column, Table, Tone, Width};
 
-/// A view that is a row of a table.
+/// An API view that can be shown as a table row.
 pub(crate) trait Row: Serialize + DeserializeOwned {
-    /// Last part of the path of its list.
+    /// Last path segment of the API route that lists this view.
     const PATH: &'static str;
-    /// Columns.
+    /// The table's columns.
     const COLUMNS: &'static [Column];
-    /// One cell for each column.
+    /// Returns one cell per column.
     fn cells(&self, now: WallTime) -> Vec<Cell>;
-    /// Whether people may mean it by `name`.
+    /// Returns `true` if `name`, as given on the command line, refers to this object.
     fn is_called(&self, name: &str) -> bool;
 }
 
-/// A table of `rows`.
+/// Builds a table from `rows`.
 pub(crate) fn table<R: Row>(rows: &[R], now: WallTime) -> Table {
     Table { columns: R::COLUMNS, rows: rows.iter().map(|row| row.cells(now)).collect() }
 }
 
-/// `text` on one line and without control characters: nobody may steer a terminal by a name or a message.
+/// Replaces control characters, including newlines, with spaces, so that names and messages cannot inject
+/// terminal escape sequences.
 pub(crate) fn clean(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// Like [`clean`], but line ends stay.
+/// Like [`clean`], but keeps newlines.
 pub(crate) fn clean_lines(text: &str) -> String {
     text.chars().map(|c| if c.is_control() && c != '\n' { ' ' } else { c }).collect()
 }

@@ -1,4 +1,4 @@
-//! Models and gates in a table.
+//! Table rows for models and their gates.
 
 use codeco_protocol::api::{ModelState, ModelView};
 use codeco_protocol::units::{Micros, WallTime};

@@ -1,4 +1,4 @@
-//! Nodes in a table.
+//! Table rows for nodes.
 
 use codeco_protocol::api::{ConditionStatus, NodeStatus, NodeView};
 use codeco_protocol::units::WallTime;
@@ -6,7 +6,7 @@ use codeco_protocol::units::WallTime;
 use super::numbers::age;
 use super::{Cell, Column, Row, Tone};
 
-/// The status, an operator's order, and what is wrong with the identity, as kubectl says `Ready,SchedulingDisabled`.
+/// Formats the node's status followed by its notable conditions, like kubectl's `Ready,SchedulingDisabled`.
 fn status(node: &NodeView) -> String {
     let flags = ["Cordoned", "Draining", "Full", "CertificateExpired", "CertificateRevoked", "ClockUnknown"];
     let raised =
@@ -64,7 +64,7 @@ impl Row for NodeView {
         ]
     }
 
-    /// `node` or `cluster/node`.
+    /// Matches `node` or `cluster/node`.
     fn is_called(&self, name: &str) -> bool {
         self.name.as_str() == name || format!("{}/{}", self.cluster, self.name) == name
     }

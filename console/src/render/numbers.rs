@@ -1,14 +1,14 @@
-//! Ages and numbers as people read them.
+//! Human-readable formats for durations and numbers.
 
 use codeco_protocol::api::AGE_UNKNOWN;
 use codeco_protocol::units::WallTime;
 
-/// Time since `then`: `12s`, `3m`, `5h`, `2d`.
+/// Formats the time since `then`: `12s`, `3m`, `5h`, `2d`.
 pub(crate) fn since(then: WallTime, now: WallTime) -> String {
     whole(now.0.saturating_sub(then.0) / 1_000)
 }
 
-/// An age that may be below a second: `120ms`, `12s`.
+/// Formats an age that may be less than a second: `120ms`, `12s`.
 pub(crate) fn age(ms: u64) -> String {
     match ms {
         AGE_UNKNOWN => "unknown".to_owned(),
@@ -26,7 +26,7 @@ fn whole(seconds: u64) -> String {
     }
 }
 
-/// A round trip in milliseconds: `0.35 ms`, `12.4 ms`.
+/// Formats a round-trip time in milliseconds: `0.35 ms`, `12.4 ms`.
 pub(crate) fn millis(us: u64) -> String {
     #[allow(clippy::cast_precision_loss)]
     let ms = us as f64 / 1_000.0;
@@ -37,13 +37,13 @@ pub(crate) fn millis(us: u64) -> String {
     }
 }
 
-/// A share as people read it: `0%`, `0.4%`, `12%`.
+/// Formats a fraction as a percentage: `0%`, `0.4%`, `12%`.
 pub(crate) fn percent(share: f64) -> String {
     let percent = share * 100.0;
     if percent > 0.0 && percent < 9.95 { format!("{percent:.1}%") } else { format!("{percent:.0}%") }
 }
 
-/// A number with at most three decimals, more for large ones none.
+/// Formats a number with at most three decimals; larger numbers get fewer.
 pub(crate) fn number(value: f64) -> String {
     let text = match value.abs() {
         size if size >= 1_000.0 => format!("{value:.0}"),
@@ -54,17 +54,17 @@ pub(crate) fn number(value: f64) -> String {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
 }
 
-/// A number with its unit.
+/// Formats a number with its unit.
 pub(crate) fn measure(value: f64, unit: &str) -> String {
     if unit.is_empty() { number(value) } else { format!("{} {unit}", number(value)) }
 }
 
-/// A score, always with as many decimals, so that columns can be compared.
+/// Formats a score with a fixed number of decimals, so that columns line up.
 pub(crate) fn score(value: f64) -> String {
     format!("{value:.4}")
 }
 
-/// A span of time as people write it: `90s`, `30m`, `1h`, `2d`, or seconds alone.
+/// Parses a duration into seconds: `90s`, `30m`, `1h`, `2d`, or a bare number of seconds.
 pub(crate) fn seconds(text: &str) -> Result<u64, String> {
     let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (digits, unit) = text.split_at(split);

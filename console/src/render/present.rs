@@ -1,4 +1,5 @@
-//! An application as it is now: one line for each replica, with the reason for its state or for its place.
+//! Renders the current state of an application: one line per replica, with the reason for its status or
+//! placement.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use super::{Cell, Column, Table, Width, clean};
 const COLUMNS: &[Column] =
     &[Column::new("REPLICA"), Column::new("STATUS"), Column::new("PLACE"), Column::new("WHY")];
 
-/// `decisions` are those in force, clusters before nodes. Empty without replicas.
+/// Renders the table, or an empty string if there are no replicas. `decisions` are the effective decisions,
+/// clusters before nodes.
 pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionView], paint: bool) -> String {
     if replicas.is_empty() {
         return String::new();

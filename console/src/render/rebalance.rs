@@ -1,4 +1,4 @@
-//! Better places, in tables.
+//! Tables for the output of `codeco rebalance`.
 
 use codeco_hub::api::RebalanceView;
 
@@ -13,7 +13,7 @@ const MOVES: &[Column] = &[
     Column::new("GAIN"),
 ];
 
-/// The moves, in their order.
+/// Builds the table of moves, in execution order.
 pub(crate) fn moves(plan: &RebalanceView) -> Table {
     let row = |step: &codeco_hub::api::MoveView| {
         vec![
@@ -29,7 +29,7 @@ pub(crate) fn moves(plan: &RebalanceView) -> Table {
 
 const TERMS: &[Column] = &[Column::new("TERM"), Column::new("NOW"), Column::new("AFTER")];
 
-/// What the total is made of.
+/// Builds the table of the terms that make up the total score.
 pub(crate) fn terms(plan: &RebalanceView) -> Table {
     let row =
         |name: &str, before, after| vec![Cell::new(name), Cell::new(score(before)), Cell::new(score(after))];

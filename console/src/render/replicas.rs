@@ -1,4 +1,4 @@
-//! Replicas in a table.
+//! Table rows for replicas.
 
 use codeco_protocol::api::{ReplicaPhase, ReplicaView};
 use codeco_protocol::units::WallTime;
@@ -6,7 +6,7 @@ use codeco_protocol::units::WallTime;
 use super::numbers::{age, since};
 use super::{Cell, Column, Row, Tone};
 
-/// `app/service-index`: how people call a replica.
+/// Returns a replica's display name: `app/service-index`.
 pub(crate) fn replica_name(replica: &ReplicaView) -> String {
     format!("{}/{}-{}", replica.app, replica.service, replica.index)
 }
@@ -32,7 +32,7 @@ impl Row for ReplicaView {
     fn cells(&self, now: WallTime) -> Vec<Cell> {
         let (mut phase, mut tone) = (format!("{:?}", self.phase), phase_tone(self.phase));
         if self.stale {
-            // It tells the past: never shown as if it were so now.
+            // Mark outdated information, so that it is never mistaken for the current state.
             phase.push_str(" (stale)");
             tone = Tone::Bad;
         }
@@ -53,7 +53,7 @@ impl Row for ReplicaView {
         ]
     }
 
-    /// `app`, `app/service`, `app/service-index` or `service-index`.
+    /// Matches `app`, `app/service`, `app/service-index` or `service-index`.
     fn is_called(&self, name: &str) -> bool {
         let full = replica_name(self);
         let service = format!("{}/{}", self.app, self.service);

@@ -1,4 +1,4 @@
-//! What we would have done beside another scheduler.
+//! Renders the shadow report, which compares CODECO's placements with those of another scheduler.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use codeco_protocol::api::ShadowReport;
 
 use super::clean;
 
-/// A few lines, and the last disagreements.
+/// Renders a summary and the most recent disagreements.
 pub(crate) fn shadow(report: &ShadowReport) -> String {
     let ShadowReport {
         same_node,

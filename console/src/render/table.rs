@@ -2,7 +2,7 @@
 
 use super::clean;
 
-/// When a column is shown.
+/// The condition under which a column is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Show {
     /// Always.
@@ -18,7 +18,7 @@ enum Show {
 pub(crate) struct Column {
     title: &'static str,
     show: Show,
-    /// Whether it changes by time alone, so that a change of it is no news.
+    /// True if the value changes with time alone. `--watch` ignores changes in such columns.
     volatile: bool,
 }
 
@@ -45,7 +45,7 @@ impl Column {
     }
 }
 
-/// How a cell is meant.
+/// The meaning of a cell's value, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
     Plain,
@@ -72,13 +72,13 @@ impl Cell {
         Self::toned(text, Tone::Plain)
     }
 
-    /// A value that there need not be.
+    /// Creates a cell from an optional value.
     pub(crate) fn maybe<T: ToString>(value: Option<&T>) -> Self {
         Self::new(value.map(ToString::to_string).unwrap_or_default())
     }
 }
 
-/// How much of a table to show.
+/// Display options of a table: the columns to show, and colour.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Width {
     pub(crate) wide: bool,
@@ -94,7 +94,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// The lines of the table, the header first. Nothing for a table without rows.
+    /// Returns the lines of the table, header first. A table without rows has no lines.
     pub(crate) fn lines(&self, width: Width) -> Vec<String> {
         if self.rows.is_empty() {
             return Vec::new();
@@ -118,12 +118,12 @@ impl Table {
         lines
     }
 
-    /// The whole table as text.
+    /// Renders the whole table.
     pub(crate) fn render(&self, width: Width) -> String {
         self.lines(width).iter().map(|line| format!("{line}\n")).collect()
     }
 
-    /// For each row, what would be news if it changed.
+    /// Returns each row's non-volatile cells as one string, for detecting changes.
     pub(crate) fn news(&self) -> Vec<String> {
         let of_row = |row: &Vec<Cell>| {
             let lasting = row.iter().zip(self.columns).filter(|(_, column)| !column.volatile);
@@ -151,7 +151,7 @@ fn line<'a>(cells: impl Iterator<Item = (&'a str, Tone)>, widths: &[usize], pain
     line.trim_end().to_owned()
 }
 
-/// `text` in the colour of `tone`.
+/// Colours `text` according to `tone`.
 fn paint(text: &str, tone: Tone, painted: bool) -> String {
     let colour = match tone {
         Tone::Good if painted => 32,

@@ -1,4 +1,4 @@
-//! What each command does when all is well.
+//! Tests of each command's successful path.
 
 use std::io::{self, Write};
 
@@ -102,7 +102,7 @@ fn get_prints_tables_for_people_and_json_and_yaml_for_programs() {
     }
 }
 
-/// An output whose reader leaves after a number of rounds.
+/// A writer that fails with a broken pipe after a number of flushes.
 struct Leaving {
     text: Vec<u8>,
     rounds: u32,

@@ -1,4 +1,4 @@
-//! What goes wrong between people and hub, and what they are told.
+//! Tests of failures between the command and the hub, and of their error messages.
 
 use std::io::Read;
 use std::net::TcpListener;
@@ -80,7 +80,7 @@ fn request_under_way_is_answered_when_the_hub_stops() {
         idle.conn.complete_io(&mut idle.sock).unwrap();
     }
     fixture.stop();
-    // Once an idle connection is closed, every connection has been told to end.
+    // The server closes idle connections only after it has signalled shutdown to every connection.
     let _ = idle.read_to_end(&mut Vec::new());
     fixture.fleet.release.notify_one();
     assert!(asking.join().unwrap().is_ok());

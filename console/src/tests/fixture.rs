@@ -25,7 +25,7 @@ use crate::failure::ExitClass;
 use crate::run;
 use crate::session::Session;
 
-/// Longest wait for something that must happen; only a failing test waits so long.
+/// Timeout for an event that must happen. Only a failing test waits this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) struct Fixture {
@@ -41,7 +41,7 @@ pub(super) struct Fixture {
     pub(super) folder: tempfile::TempDir,
 }
 
-/// What a call of the command did.
+/// The exit class and output of one invocation.
 pub(super) struct Ran {
     pub(super) class: ExitClass,
     pub(super) stdout: String,
@@ -53,7 +53,7 @@ impl Fixture {
         Self::with(Limits::default(), Role::Hub)
     }
 
-    /// A server whose certificate says that it is a `role`.
+    /// Starts a server whose certificate has the given `role`.
     pub(super) fn with(limits: Limits, role: Role) -> Self {
         let now = TrustClock::system().now();
         let ca = Ca::create(&TrustDomain::new("fleet.example").unwrap(), now).unwrap();
@@ -109,7 +109,7 @@ impl Fixture {
         contexts.pick(Some(role.word()), &self.contexts()).unwrap().token.clone()
     }
 
-    /// `codeco arguments…` with the current context: admin, unless a test adds one.
+    /// Runs `codeco` with the current context, which is admin unless the test has added another.
     pub(super) fn run(&self, arguments: &[&str]) -> Ran {
         self.run_with(arguments, "")
     }
@@ -135,7 +135,7 @@ impl Fixture {
         (class, String::from_utf8_lossy(&stderr).into_owned())
     }
 
-    /// A connection that has said nothing yet.
+    /// Opens a TCP connection without sending anything.
     pub(super) fn tcp(&self) -> TcpStream {
         let stream = TcpStream::connect(self.address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -152,12 +152,12 @@ impl Fixture {
         StreamOwned::new(connection, self.tcp())
     }
 
-    /// Sends `request` as it is over TLS and reads until the server closes.
+    /// Sends `request` verbatim over TLS, and reads until the server closes the connection.
     pub(super) fn raw(&self, request: &[u8]) -> String {
         let mut stream = self.tls();
         stream.write_all(request).unwrap();
         let mut answer = Vec::new();
-        // A server that just closes the connection is an error to rustls; what came before it counts.
+        // rustls reports an abrupt close as an error, but the data read before it is still valid.
         let _ = stream.read_to_end(&mut answer);
         String::from_utf8_lossy(&answer).into_owned()
     }
@@ -176,7 +176,7 @@ impl Fixture {
         drop(self.stop.take());
     }
 
-    /// Waits until the server has ended.
+    /// Waits until the server has stopped.
     pub(super) fn wait_for_the_end(&mut self) {
         let ended = self.ended.take().unwrap();
         let ended = async { tokio::time::timeout(PATIENCE, ended).await };

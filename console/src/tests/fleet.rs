@@ -1,4 +1,4 @@
-//! A fleet that answers from memory and writes down what it was asked.
+//! A fake fleet that returns canned data and records its calls.
 
 use std::sync::{Mutex, mpsc};
 
@@ -18,13 +18,13 @@ use codeco_transport::identity::Invitation;
 use serde_json::json;
 use tokio::sync::Notify;
 
-/// The time at which every table of a test is drawn.
+/// The current time used to render all tables in tests.
 pub(crate) const NOW: WallTime = WallTime(1_800_000_000_000);
 
 #[derive(Default)]
 pub(super) struct FakeFleet {
     calls: Mutex<Vec<String>>,
-    /// Told when an application called `held` is asked for, whose answer waits for `release`.
+    /// Notified when the application `held` is requested. The response then waits for `release`.
     pub(super) entered: Mutex<Option<mpsc::Sender<()>>>,
     pub(super) release: Notify,
 }
@@ -105,7 +105,7 @@ pub(super) fn events() -> Vec<EventView> {
     .unwrap()
 }
 
-/// One move that spreads two copies.
+/// Returns a plan with one move that spreads two copies.
 pub(crate) fn rebalanced(cluster: ClusterName, applied: bool) -> RebalanceView {
     let name = |text: &str| text.parse().unwrap();
     let step = MoveView {
@@ -149,7 +149,7 @@ fn now() -> WallTime {
     codeco_transport::identity::TrustClock::system().now()
 }
 
-/// A supervision tree, out of order, with one that is busy and one that has been given up on.
+/// Returns an unsorted supervision tree with one busy actor and one that its supervisor has given up on.
 pub(crate) fn tree() -> Vec<ActorView> {
     let one = |name: &str, parent: Option<&str>, state: &str, depth: u64, restarts: u64| {
         json!({"member": "edge-1/edge-1-a", "name": name, "parent": parent, "state": state, "restarts": restarts,
@@ -483,7 +483,7 @@ impl Fleet for FakeFleet {
         let mut old = node_decision();
         (old.at, old.reason) = (WallTime(ago(500)), "an older one".to_owned());
         let mut list = List::new("Decision", vec![node_decision(), cluster_decision(), old]);
-        // As a hub answers: nodes by cluster and name.
+        // Qualify node names with their cluster, as a real hub does.
         for decision in list.items.iter_mut().filter(|d| d.level == DecisionLevel::Node) {
             let candidates = decision.candidates.iter_mut().map(|candidate| &mut candidate.name);
             for name in candidates.chain(&mut decision.chosen).chain(&mut decision.runner_up) {

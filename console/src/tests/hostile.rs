@@ -1,4 +1,4 @@
-//! What strangers and broken clients send must disturb nobody else.
+//! Tests that malicious or broken clients do not disturb other clients.
 
 use std::io::{Read, Write};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use codeco_protocol::ids::Role;
 use super::fixture::Fixture;
 use crate::failure::ExitClass;
 
-/// Too long, in a test of something that is too slow.
+/// The short timeout used in tests of slow clients.
 const MOMENT: Duration = Duration::from_millis(200);
 
 fn is_well(fixture: &Fixture) {

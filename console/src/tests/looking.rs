@@ -1,4 +1,4 @@
-//! What people look with: links, check-ups, selectors; and the faults that make something to be seen.
+//! Tests of the diagnostic and operational commands: links, `doctor`, selectors, faults and node removal.
 
 use super::fixture::{Fixture, Ran};
 use super::fleet::{self, NOW};

@@ -1,4 +1,4 @@
-//! The real client against the real server over real TLS; only the fleet behind it is made up.
+//! Tests of the real client against the real server over TLS. Only the fleet behind the server is fake.
 
 mod commands;
 mod failures;

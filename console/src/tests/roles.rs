@@ -1,4 +1,4 @@
-//! Who may do what: every role on every route.
+//! Authorization tests: every role on every route.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::failure::ExitClass;
 const APP: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {name: web}\n\
     spec: {codecoapp-msspec: [{serviceName: s, podspec: {containers: [{name: c, image: i}]}}]}\n";
 
-/// Every route, with a request it takes and the weakest role that may make it.
+/// Every route, with a valid request and the least privileged role that may send it.
 const ROUTES: &[(&str, &str, &str, ApiRole)] = &[
     ("GET", "version", "", ApiRole::Viewer),
     ("GET", "apps", "", ApiRole::Viewer),
@@ -69,7 +69,7 @@ fn every_route_takes_its_role_and_stronger_ones_and_refuses_the_rest() {
             }
         }
     }
-    // Nothing that was refused has reached the fleet.
+    // No denied request has reached the fleet.
     let calls = fixture.fleet.calls();
     let mut by_kind: BTreeMap<&str, usize> = BTreeMap::new();
     for call in &calls {

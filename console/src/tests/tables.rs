@@ -1,4 +1,4 @@
-//! Tables and explanations, as people see them.
+//! Tests of the rendered tables and explanations.
 
 use codeco_protocol::api::BidAnswer;
 

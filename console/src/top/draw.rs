@@ -1,4 +1,4 @@
-//! From the state to a screen.
+//! Draws the state of `codeco top` on the terminal.
 
 use codeco_protocol::units::WallTime;
 use ratatui::Frame;
@@ -11,7 +11,7 @@ use super::rows::{self, Line};
 use super::state::{State, View};
 use crate::render::{Tone, clean};
 
-/// What each key does.
+/// The key bindings shown in the help.
 const KEYS: &[(&str, &str)] = &[
     ("1 2 3 4, Tab", "fleet, actors, apps, decisions"),
     ("j k, arrows", "down, up"),
@@ -23,10 +23,10 @@ const KEYS: &[(&str, &str)] = &[
     ("r", "look now"),
     ("q, Ctrl-C", "leave"),
 ];
-/// Columns are at most so wide; the last takes what is left.
+/// Maximum column width. The last column takes the remaining space.
 const COLUMN_MAX: usize = 40;
 
-/// Draws everything.
+/// Draws the whole screen.
 pub(super) fn draw(frame: &mut Frame<'_>, state: &State, now: WallTime) {
     let layout = Layout::vertical([Constraint::Length(1), Constraint::Min(1), Constraint::Length(1)])
         .split(frame.area());
@@ -90,7 +90,7 @@ fn list(frame: &mut Frame<'_>, state: &State, area: Rect, now: WallTime) {
     let widths = widths(titles, &lines);
     let at = state.position(&lines);
     let height = usize::from(area.height.saturating_sub(1)).max(1);
-    // The selected row is always in sight, in the middle where that can be.
+    // Keep the selected row visible, and centred if possible.
     let first = at.saturating_sub(height / 2).min(lines.len().saturating_sub(height));
     let mut text = vec![Text::styled(padded(titles, &widths), Style::new().add_modifier(Modifier::DIM))];
     for (row, line) in lines.iter().enumerate().skip(first).take(height) {
@@ -116,7 +116,7 @@ fn padded(texts: &[&str], widths: &[usize]) -> String {
     cells.collect::<String>().trim_end().to_owned()
 }
 
-/// `text` in exactly `width` characters.
+/// Pads or truncates `text` to exactly `width` characters.
 fn fitted(text: &str, width: usize) -> String {
     let count = text.chars().count();
     if count <= width {

@@ -1,14 +1,14 @@
-//! `codeco top`: a fleet at a glance, kept up to date, by keyboard.
+//! `codeco top`: a live, keyboard-driven dashboard of a fleet.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `state` | what is shown, and what each key does: no terminal, no clock |
-//! | `rows` | from what the API answers to rows |
-//! | `draw` | from the state to a screen |
-//! | `mod` | the terminal, and the thread that asks |
+//! | `state` | the UI state and key handling, without terminal or clock |
+//! | `rows` | converts API responses to rows |
+//! | `draw` | draws the state |
+//! | `mod` | the terminal loop and the polling thread |
 //!
-//! The thread asks only for what the view in sight needs; the screen is drawn when something has changed, and at most
-//! [`FRAMES_PER_SECOND`] times a second, so that it works over a slow line, too.
+//! The thread fetches only the data of the visible view. The screen is redrawn only on changes, and at most
+//! [`FRAMES_PER_SECOND`] times a second, so that it also works over a slow connection.
 
 mod draw;
 mod rows;
@@ -34,20 +34,20 @@ use crate::render::numbers::seconds;
 use crate::session::Session;
 use state::{Data, Outcome, State, View};
 
-/// Most drawings of the screen in a second.
+/// Maximum number of redraws per second.
 const FRAMES_PER_SECOND: u32 = 10;
-/// Ages on the screen are drawn anew so often, if nothing else happens.
+/// Redraw interval when nothing changes, to keep the ages up to date.
 const AGES: Duration = Duration::from_secs(1);
-/// Most decisions asked for.
+/// Maximum number of decisions to fetch.
 const DECISIONS_MAX: u32 = 200;
 
 /// Arguments of `top`.
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
-    /// Pause between two looks, such as 2s.
+    /// Refresh interval, such as 2s.
     #[arg(long, value_parser = seconds, value_name = "TIME", default_value = "2s")]
     every: u64,
-    /// View to begin with.
+    /// View to show first.
     #[arg(long, value_enum, default_value_t)]
     view: View,
 }
@@ -67,11 +67,11 @@ impl TopArgs {
     }
 }
 
-/// What the thread that asks is told.
+/// Shared state through which the UI controls the polling thread.
 struct Wish {
     view: AtomicU8,
     ended: AtomicBool,
-    /// Set to be asked at once.
+    /// Set to request an immediate poll.
     now: Mutex<bool>,
     woken: Condvar,
 }
@@ -82,7 +82,7 @@ impl Wish {
         self.woken.notify_all();
     }
 
-    /// Waits for the next look.
+    /// Waits until the next poll is due.
     fn wait(&self, pause: Duration) {
         let now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.woken.wait_timeout_while(now, pause, |now| !*now);
@@ -111,12 +111,12 @@ fn watch(
     let result = interact(terminal, &mut state, &answers, &wish);
     wish.ended.store(true, Ordering::Relaxed);
     wish.wake();
-    // It may be waiting for an answer for a while; nobody waits for it.
+    // Detach the thread instead of joining it: it may be blocked on a request.
     drop((answers, asking));
     result
 }
 
-/// Draws, and does what keys say, until one says to end.
+/// Draws the screen and handles keys until the user quits.
 fn interact(
     terminal: &mut DefaultTerminal,
     state: &mut State,
@@ -131,7 +131,7 @@ fn interact(
             terminal.draw(|frame| draw::draw(frame, state, clock.now()))?;
             (dirty, drawn) = (false, Instant::now());
         }
-        // What comes within one frame is drawn together.
+        // Events within one frame share one redraw.
         let end = Instant::now() + frame;
         loop {
             let left = end.saturating_duration_since(Instant::now());
@@ -177,7 +177,7 @@ fn ask_on(client: &Client, wish: &Wish, answers: &SyncSender<Result<Data, Failur
     }
 }
 
-/// What one view needs.
+/// Fetches the data of one view.
 fn ask(client: &Client, view: View) -> Result<Data, Failure> {
     let all = Filter::default();
     let mut data = Data::of(view);

@@ -1,4 +1,4 @@
-//! From what the API answers to rows, and to everything about one of them.
+//! Converts API responses to rows and to detail pages.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::render::{Cell, Column, Row, Tone, Width, explain, table};
 /// A row.
 #[derive(Debug, Clone)]
 pub(super) struct Line {
-    /// What it is about; never that of another row.
+    /// Unique identifier of the object in this row.
     pub(super) key: String,
     pub(super) cells: Vec<Cell>,
-    /// Whether it heads those after it.
+    /// True if the row is a heading for the rows below it.
     pub(super) heads: bool,
 }
 
@@ -24,7 +24,7 @@ fn line(key: String, cells: Vec<Cell>) -> Line {
     Line { key, cells, heads: false }
 }
 
-/// Titles of the columns of a view.
+/// Returns the column titles of a view.
 pub(super) fn titles(view: View) -> &'static [&'static str] {
     match view {
         View::Fleet => &["NAME", "STATUS", "ROLE", "CPU", "MEMORY", "REPLICAS", "LINKS", "SLOWEST", "SEEN"],
@@ -36,7 +36,7 @@ pub(super) fn titles(view: View) -> &'static [&'static str] {
     }
 }
 
-/// The rows of a view, in order.
+/// Returns the rows of a view, in order.
 pub(super) fn lines(data: &Data, now: WallTime) -> Vec<Line> {
     match data.view {
         View::Fleet => fleet(data),
@@ -84,7 +84,7 @@ fn fleet(data: &Data) -> Vec<Line> {
     lines
 }
 
-/// How many links of a node are up, and the slowest round trip.
+/// Returns cells for the number of a node's links that are up, and for its slowest round trip.
 fn links_of(data: &Data, name: &str) -> (Cell, Cell) {
     let measured: Vec<_> =
         data.links.iter().filter(|link| link.from == name && link.status != LinkStatus::Unmeasured).collect();
@@ -96,7 +96,7 @@ fn links_of(data: &Data, name: &str) -> (Cell, Cell) {
     (Cell::toned(links, tone), Cell::maybe(slowest.as_ref()))
 }
 
-/// The supervision tree of each member: every actor below its supervisor.
+/// Builds the supervision tree of each member, with every actor below its supervisor.
 fn actors(actors: &[ActorView]) -> Vec<Line> {
     let mut members: BTreeMap<&str, Vec<&ActorView>> = BTreeMap::new();
     for actor in actors {
@@ -197,7 +197,7 @@ fn decisions(data: &Data, now: WallTime) -> Vec<Line> {
     data.decisions.iter().map(of).collect()
 }
 
-/// Everything about the object of a row, as lines of text.
+/// Returns the detail page for the object of a row, as lines of text.
 pub(super) fn detail(data: &Data, key: &str, now: WallTime) -> Vec<String> {
     let text = match (data.view, key.split_once('/')) {
         (View::Decisions, Some((_, id))) => data
@@ -242,7 +242,7 @@ fn node(data: &Data, name: &str, now: WallTime) -> Option<String> {
     Some(text)
 }
 
-/// All columns of a row, one a line.
+/// Renders all columns of a row, one per line.
 fn fields<R: Row>(row: &R, now: WallTime) -> String {
     let titles = R::COLUMNS.iter().map(Column::title);
     let lines = titles.zip(row.cells(now)).map(|(title, cell)| format!("{title:<16} {}\n", cell.text));

@@ -1,4 +1,4 @@
-//! What is shown, and what each key does. No terminal, no clock, no network.
+//! The UI state and key handling of `codeco top`. Uses no terminal, clock or network.
 
 use clap::ValueEnum;
 use codeco_protocol::api::{ActorView, AppView, ClusterView, DecisionView, LinkView, NodeView, ReplicaView};
@@ -7,12 +7,12 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use super::rows::{self, Line};
 
-/// Rows a page key moves by.
+/// Number of rows that Page Up and Page Down move by.
 const PAGE: usize = 10;
-/// Longest filter.
+/// Maximum length of the filter, in characters.
 const FILTER_MAX: usize = 64;
 
-/// What is looked at.
+/// A view of the dashboard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum View {
     /// Clusters and nodes.
@@ -27,7 +27,7 @@ pub(crate) enum View {
 }
 
 impl View {
-    /// All, in the order of their keys.
+    /// All views, in the order of their keys.
     pub(super) const ALL: [Self; 4] = [Self::Fleet, Self::Actors, Self::Apps, Self::Decisions];
 
     pub(super) fn of(number: u8) -> Self {
@@ -48,7 +48,7 @@ impl View {
     }
 }
 
-/// What the API has answered for one view.
+/// The API responses for one view.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Data {
     pub(super) view: View,
@@ -68,35 +68,35 @@ impl Data {
     }
 }
 
-/// What is to be done after a key.
+/// The action to take after a key press.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Nothing.
+    /// No action.
     Nothing,
-    /// The screen has changed.
+    /// Redraw the screen.
     Draw,
-    /// The screen has changed, and other data is wanted.
+    /// Redraw the screen and fetch new data.
     Look,
-    /// The user has had enough.
+    /// Exit the program.
     End,
 }
 
-/// Everything about one object, over the list.
+/// The detail page of one object, shown in place of the list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Detail {
     pub(super) key: String,
     pub(super) scroll: usize,
 }
 
-/// See the module.
+/// The UI state.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) server: String,
     view: View,
     data: Option<Data>,
-    /// Why there is nothing newer.
+    /// Error of the last poll, if it failed.
     pub(super) error: Option<String>,
-    /// What the selected row is about: it stays selected while rows come and go.
+    /// Key of the selected row. The selection follows the key when rows are added or removed.
     selected: Option<String>,
     pub(super) detail: Option<Detail>,
     pub(super) filter: String,
@@ -125,12 +125,12 @@ impl State {
         self.view
     }
 
-    /// What was last answered for the view in sight.
+    /// Returns the latest data for the visible view.
     pub(super) fn data(&self) -> Option<&Data> {
         self.data.as_ref().filter(|data| data.view == self.view)
     }
 
-    /// Takes an answer. One for a view that is out of sight by now is of no use.
+    /// Handles an API response. Data for a view that is no longer visible is dropped.
     pub(super) fn take(&mut self, answer: Result<Data, String>) {
         match answer {
             Ok(data) if data.view == self.view => {
@@ -144,7 +144,7 @@ impl State {
         }
     }
 
-    /// The rows that pass the filter.
+    /// Returns the rows that match the filter.
     pub(super) fn rows(&self, now: WallTime) -> Vec<Line> {
         let Some(data) = self.data() else { return Vec::new() };
         let mut lines = rows::lines(data, now);
@@ -156,13 +156,13 @@ impl State {
         lines
     }
 
-    /// Which of these rows is selected; the first, if none is or it has gone.
+    /// Returns the index of the selected row, or 0 if there is no selection or its row is gone.
     pub(super) fn position(&self, rows: &[Line]) -> usize {
         let found = self.selected.as_ref().and_then(|key| rows.iter().position(|line| line.key == *key));
         found.unwrap_or(0)
     }
 
-    /// Does what a key says.
+    /// Handles a key press.
     pub(super) fn press(&mut self, key: KeyEvent) -> Outcome {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         if control && matches!(key.code, KeyCode::Char('c' | 'd')) {
@@ -229,13 +229,13 @@ impl State {
         self.view = view;
         (self.selected, self.detail, self.data) = (None, None, None);
         self.filter.clear();
-        // Nothing can be paused that has not been seen.
+        // A new view has no data yet, so it cannot stay paused.
         self.paused = false;
         Outcome::Look
     }
 
     fn open(&mut self) -> Outcome {
-        // What a row is about does not depend on the time.
+        // Row keys do not depend on the time.
         let rows = self.rows(WallTime(0));
         match rows.get(self.position(&rows)) {
             Some(line) if self.detail.is_none() => {

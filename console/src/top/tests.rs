@@ -1,4 +1,4 @@
-//! The screen as it looks, key by key, on a terminal that is a text.
+//! Tests of key handling and of the rendered screen, on an in-memory terminal.
 
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
@@ -37,7 +37,7 @@ fn keys(state: &mut State, keys: &str) {
     }
 }
 
-/// The screen as text, without colours.
+/// Renders the screen as text, without colours.
 fn screen(state: &State, width: u16, height: u16) -> String {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
     terminal.draw(|frame| draw(frame, state, NOW)).unwrap();

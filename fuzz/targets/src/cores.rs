@@ -1,4 +1,5 @@
-//! The three deciders: restored from whatever their journals say, and told whatever others say.
+//! Fuzz targets for the three deciding cores (elector, home, ledger): recovery from arbitrary journals, and
+//! handling of arbitrary messages.
 
 mod elector;
 mod home;
@@ -16,27 +17,27 @@ pub(crate) use elector::{play_elector, recover_elector};
 pub(crate) use home::{play_home, recover_home};
 pub(crate) use ledger::{play_ledger, recover_ledger};
 
-/// Most steps of one input.
+/// Maximum steps per input.
 const STEPS_MAX: usize = 128;
 
-/// Members that speak: the one that is played, and five others.
+/// Maps a byte to a sender: the member under test or one of five others.
 fn member(byte: u8) -> MemberId {
     MemberId(u128::from(byte % 6) + 1)
 }
 
-/// Messages of one step.
+/// Reads the messages of one step.
 fn messages(input: &mut Input<'_>) -> Vec<ControlMessage> {
     read_body::<ControlBatch>(input.piece()).map(|batch| batch.messages).unwrap_or_default()
 }
 
-/// Time passes: by some milliseconds, or by a long time.
+/// Advances the clock, by milliseconds or by many hours.
 fn pass(now: &mut BootTime, input: &mut Input<'_>) {
     let step = input.word();
     let millis = if step > 60_000 { u64::from(step) * 1_000 } else { u64::from(step) };
     now.0 = now.0.saturating_add(millis * 1_000);
 }
 
-/// Records, each in a piece of its own.
+/// Reads records, one per input piece.
 fn records<R: WireMessage + std::fmt::Debug>(data: &[u8]) -> Vec<R> {
     let mut input = Input::new(data);
     let mut records = Vec::new();
@@ -46,7 +47,7 @@ fn records<R: WireMessage + std::fmt::Debug>(data: &[u8]) -> Vec<R> {
     records
 }
 
-/// All of these records, with one of them at its ends.
+/// Builds inputs that contain all the records, each time with one record set to extreme values.
 fn extreme_records<R: WireMessage>(all: &[R]) -> Vec<Vec<u8>> {
     let whole = |records: &[R]| records.iter().fold(Seed::default(), Seed::message);
     let each = |at: usize| {
@@ -58,7 +59,8 @@ fn extreme_records<R: WireMessage>(all: &[R]) -> Vec<Vec<u8>> {
     (0..all.len()).flat_map(each).collect()
 }
 
-/// Some of these messages, one after the other and each of member 2, with one of them at its ends; after each comes `then`.
+/// Builds inputs in which member 2 sends the messages in order, each time with one message set to extreme
+/// values. `then` appends steps after every message.
 fn extreme_stories(before: &Seed, all: &[ControlMessage], then: &dyn Fn(Seed) -> Seed) -> Vec<Vec<u8>> {
     let said = |seed: Seed, message: &ControlMessage| {
         then(seed.byte(0).byte(1).message(&samples::batch(vec![message.clone()])))

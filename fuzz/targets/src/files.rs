@@ -1,6 +1,6 @@
-//! Files of a member, as they lie on a disk.
+//! Fuzz targets for the files that a member keeps on disk.
 
-/// Contexts, join tokens, API tokens.
+/// Parses files of contexts, join tokens and API tokens.
 pub(crate) mod private_files {
     use codeco_actors::hostile::api_tokens;
     use codeco_console::hostile::{contexts, contexts_sample};
@@ -23,7 +23,7 @@ pub(crate) mod private_files {
         let book = format!(
             r#"{{"format":1,"tokens":{{"0000000000000abc":{{"secret_sha256":[{zeros}],"scope":{{"node":"north"}},"expires":1800000000000,"used":null,"founds":true}}}}}}"#
         );
-        // Every alias as long as ten of the one before.
+        // A YAML alias bomb: each alias expands to ten of the previous one.
         let bomb: String = (1..9).fold("a0: &a0 [x,x]\n".to_owned(), |text, n| {
             format!("{text}a{n}: &a{n} [{}]\n", vec![format!("*a{}", n - 1); 10].join(","))
         });
@@ -31,7 +31,7 @@ pub(crate) mod private_files {
     }
 }
 
-/// Journals: the file, its batches, and the records in them.
+/// Parses journals: the file, its batches, and the records in them.
 pub(crate) mod journal {
     use std::fmt::Debug;
 
@@ -45,14 +45,15 @@ pub(crate) mod journal {
     use crate::input::{Input, Seed};
     use crate::samples;
 
-    /// As [`codeco_actors::journal`] writes it.
+    /// The file header, as [`codeco_actors::journal`] writes it.
     fn header() -> Vec<u8> {
         [&b"CODECOJ\0\x01\0fuzz"[..], &[0; 18]].concat()
     }
 
     pub(crate) fn run(data: &[u8]) {
         let mut input = Input::new(data);
-        // The bytes as they are; or as batches whose sums fit; the last one may be torn.
+        // Use the input either as a raw file, or as batches with valid checksums, the last of which may be
+        // torn.
         let (kind, torn) = (input.byte(), input.byte());
         let mut content = header();
         if kind >= 128 {
@@ -80,7 +81,7 @@ pub(crate) mod journal {
         let Ok((records, good)) = journal::<R>(content) else { return };
         let good = usize::try_from(good).unwrap_or(usize::MAX);
         assert!(good <= content.len(), "no more checks than there is");
-        // A crash later, without what was torn, it is the same.
+        // Reading the file again without its torn tail gives the same result.
         let (again, whole) = journal::<R>(&content[..good]).expect("what checks is a journal");
         assert_eq!((again.len(), usize::try_from(whole).ok()), (records.len(), Some(good)));
     }

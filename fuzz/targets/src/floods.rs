@@ -1,4 +1,5 @@
-//! More than fits, of everything that others can make a member remember: it stops at its bound, and goes on.
+//! Flood tests: every collection that peers can fill stops growing at its limit, and the member keeps
+//! working.
 
 use std::sync::Arc;
 
@@ -81,7 +82,7 @@ fn membership_flooded_with_members_and_votes_knows_so_many() {
         let members = (0..2_000).map(|n| (samples::node(100 + list * 2_000 + n), life)).collect();
         hear(&mut ring, Rumor::Living(members));
     }
-    // Of members nobody knows, and by such.
+    // Votes by unknown members about unknown members.
     for n in 0..20_000_u128 {
         let (observer, target) = (MemberId(1_000_000 + n), MemberId(2_000_000 + n));
         hear(&mut ring, Rumor::Vote { observer, target, life, stands: true, number: 1 });

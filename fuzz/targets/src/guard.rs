@@ -1,6 +1,6 @@
-//! The socket between agent and guard.
+//! Fuzz target for the socket between agent and guard.
 
-/// A stream of either side.
+/// Parses a message stream in either direction.
 pub(crate) mod guard_messages {
     use codeco_node_agent::guard::hostile::{guard_samples, guard_stream};
 

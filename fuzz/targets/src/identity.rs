@@ -1,6 +1,6 @@
-//! Who somebody says to be.
+//! Fuzz targets for identities: names, tokens and certificates.
 
-/// Names, ids, tokens, as text.
+/// Parses names, ids and tokens from text.
 pub(crate) mod identity_texts {
     use std::fmt::{Debug, Display};
     use std::str::FromStr;
@@ -48,7 +48,7 @@ pub(crate) mod identity_texts {
     }
 }
 
-/// Certificates, chains of them, and signing requests.
+/// Parses certificates, certificate chains and signing requests.
 pub(crate) mod certificates {
     use codeco_transport::identity::{
         Ca, ChainSummary, ClusterIssuer, Credentials, KeyHash, MemberKey, SpiffeId,

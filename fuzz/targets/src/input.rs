@@ -1,42 +1,42 @@
-//! Bytes, taken apart: whatever they are, they mean something.
+//! Splits fuzz input into values, and builds seeds in the same format. Every byte string is a valid input.
 
 use std::fmt::Debug;
 
 use codeco_protocol::wire::{self, ENVELOPE_LEN, WireMessage};
 
-/// First byte of an input of a wire target: the rest is a whole frame.
+/// First byte of a wire target's input if the rest is a whole frame.
 pub(crate) const WHOLE: u8 = 0;
-/// First byte of an input of a wire target: the rest is a message, and gets a fitting envelope.
+/// First byte of a wire target's input if the rest is a message body, which then gets a valid envelope.
 pub(crate) const BODY: u8 = 1;
 
-/// What is left of an input.
+/// The unread part of a fuzz input.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
-    /// All of it.
+    /// Starts reading at the beginning of `data`.
     #[must_use]
     pub(crate) fn new(data: &'a [u8]) -> Self {
         Self(data)
     }
 
-    /// Whether nothing is left.
+    /// Returns `true` if the input is used up.
     #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// One byte; zero where nothing is left.
+    /// Reads one byte, or zero if the input is used up.
     pub(crate) fn byte(&mut self) -> u8 {
         self.0.split_off_first().copied().unwrap_or(0)
     }
 
-    /// Two bytes, little endian.
+    /// Reads two bytes, little endian.
     pub(crate) fn word(&mut self) -> u16 {
         u16::from_le_bytes([self.byte(), self.byte()])
     }
 
-    /// A piece, with its length before it; all that is left where that is too long.
+    /// Reads a length-prefixed piece, cut short at the end of the input.
     pub(crate) fn piece(&mut self) -> &'a [u8] {
         let len = usize::from(self.word()).min(self.0.len());
         let (piece, rest) = self.0.split_at(len);
@@ -44,32 +44,32 @@ impl<'a> Input<'a> {
         piece
     }
 
-    /// All that is left.
+    /// Reads the rest of the input.
     pub(crate) fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }
 }
 
-/// The same the other way round: how seeds are made.
+/// Builds a seed in the format that `Input` reads.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Seed(pub(crate) Vec<u8>);
 
 impl Seed {
-    /// One byte.
+    /// Appends one byte.
     #[must_use]
     pub(crate) fn byte(mut self, byte: u8) -> Self {
         self.0.push(byte);
         self
     }
 
-    /// Two bytes.
+    /// Appends two bytes, little endian.
     #[must_use]
     pub(crate) fn word(mut self, word: u16) -> Self {
         self.0.extend(word.to_le_bytes());
         self
     }
 
-    /// A piece with its length; one that is too long is left out.
+    /// Appends a length-prefixed piece. A piece that is too long is replaced by an empty one.
     #[must_use]
     pub(crate) fn piece(self, piece: &[u8]) -> Self {
         let Ok(len) = u16::try_from(piece.len()) else { return self.word(0) };
@@ -78,37 +78,37 @@ impl Seed {
         seed
     }
 
-    /// A message without its envelope, as a piece.
+    /// Appends a message without its envelope, as a piece.
     #[must_use]
     pub(crate) fn message<M: WireMessage>(self, message: &M) -> Self {
         self.piece(&body(message))
     }
 }
 
-/// A message without its envelope.
+/// Encodes a message without its envelope.
 #[must_use]
 pub(crate) fn body<M: WireMessage>(message: &M) -> Vec<u8> {
     wire::encode(message).map(|frame| frame[ENVELOPE_LEN..].to_vec()).unwrap_or_default()
 }
 
-/// Both inputs of a wire target for a message.
+/// Returns both forms of wire target input for a message: whole frame and body only.
 #[must_use]
 pub(crate) fn seeds_of<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
     let body = body(message);
     vec![[&[WHOLE][..], &framed::<M>(&body)].concat(), [&[BODY][..], &body].concat()]
 }
 
-/// A body with a fitting envelope.
+/// Wraps a body in a valid envelope.
 #[must_use]
 pub(crate) fn framed<M: WireMessage>(body: &[u8]) -> Vec<u8> {
     let len = u32::try_from(body.len()).unwrap_or(u32::MAX);
     [&M::KIND.to_le_bytes()[..], &[0, 0], &len.to_le_bytes(), body].concat()
 }
 
-/// Reads an input of a wire target as a message of one kind.
+/// Decodes a wire target's input as a message of type `M`.
 ///
 /// # Panics
-/// A message that was read, but cannot be written again, or takes more room then, or reads otherwise.
+/// If a decoded message cannot be encoded again, grows when encoded, or does not survive a round trip.
 #[must_use]
 pub(crate) fn read<M: WireMessage + Debug>(data: &[u8]) -> Option<M> {
     let (form, rest) = data.split_first()?;
@@ -134,12 +134,12 @@ pub(crate) fn read_frame<M: WireMessage + Debug>(frame: &[u8]) -> Option<M> {
     };
     assert!(again.len() <= frame.len(), "{} bytes were read, {} are written", frame.len(), again.len());
     let same = wire::decode::<M>(&again).and_then(|message| wire::encode(&message));
-    // Not compared as values: there are floats among them.
+    // Compare bytes rather than values, because some messages contain floats.
     assert_eq!(same.as_deref(), Ok(&again[..]), "what was written reads otherwise: {message:?}");
     Some(message)
 }
 
-/// Numbers at the ends of what they can hold, as bincode writes them.
+/// Extreme integer values in bincode's variable-length encoding.
 const ENDS: [&[u8]; 5] = [
     &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
     &[0xfd, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
@@ -148,7 +148,7 @@ const ENDS: [&[u8]; 5] = [
     &[0xfb, 0xff, 0xff],
 ];
 
-/// How many bytes a number takes that begins so.
+/// Length of an encoded integer that starts with this byte.
 fn number_len(first: u8) -> usize {
     match first {
         0xfb => 3,
@@ -159,7 +159,8 @@ fn number_len(first: u8) -> usize {
     }
 }
 
-/// The message with each of its numbers at each of its ends, as far as that still is a message: bodies without envelope.
+/// Returns variants of a message with one integer set to an extreme value, as bodies without envelope.
+/// Variants that no longer decode are left out.
 #[must_use]
 pub(crate) fn extremes<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
     let body = body(message);
@@ -173,7 +174,7 @@ pub(crate) fn extremes<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
                 break;
             }
         }
-        // One less than the most: what is added to it first still fits.
+        // Also try the maximum minus one, which survives the first increment.
         let changed = [&body[..at], ENDS[2], &body[end..]].concat();
         if wire::decode::<M>(&framed::<M>(&changed)).is_ok() {
             found.insert(changed);
@@ -182,7 +183,7 @@ pub(crate) fn extremes<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
     found.into_iter().collect()
 }
 
-/// The same as inputs of a wire target.
+/// Like `extremes`, but as inputs of a wire target.
 #[must_use]
 pub(crate) fn extremes_of<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
     extremes(message).into_iter().map(|body| [&[BODY][..], &body].concat()).collect()

@@ -1,8 +1,8 @@
-//! Arbitrary bytes for everything that reads bytes from outside: one function for each reader, which must neither panic
-//! nor take more time or memory than its input is worth, whatever that is.
+//! Fuzz targets: one function for each parser of external input. No input may cause a panic, or use time or
+//! memory out of proportion to its size.
 //!
-//! The functions run in two ways (`docs/fuzzing.md`): under cargo-fuzz, for hours, and in this crate's own test, for
-//! seconds, on seeds that the project makes itself and on changes of these.
+//! The targets run in two ways (`docs/fuzzing.md`): for hours under cargo-fuzz, and for seconds in this
+//! crate's tests, on generated seeds and mutations of them.
 
 mod cores;
 mod files;
@@ -21,18 +21,18 @@ mod wire;
 
 pub use mutate::{INPUT_MAX, mutated};
 
-/// A reader, and inputs it understands.
+/// A fuzz target and its seed inputs.
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
-    /// Name, also of its program in `fuzz/fuzz_targets`.
+    /// Name of the target and of its program in `fuzz/fuzz_targets`.
     pub name: &'static str,
-    /// Reads.
+    /// Runs the target on one input.
     pub run: fn(&[u8]),
-    /// Makes inputs that mean something.
+    /// Generates valid inputs.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Makes more of them, with each number in them at its ends; where numbers are added to.
+    /// Generates valid inputs with extreme integers, for targets that do arithmetic on them.
     pub extremes: fn() -> Vec<Vec<u8>>,
-    /// Changed inputs in this crate's own test, in its full tier: some seconds in a debug build.
+    /// Number of mutated inputs in the full tier of this crate's tests; takes a few seconds in a debug build.
     pub mutations: u32,
 }
 
@@ -83,7 +83,7 @@ targets! {
     ring in crate::membership, 1_200 extremes;
 }
 
-/// The target of that name.
+/// Finds a target by name.
 #[must_use]
 pub fn target(name: &str) -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)
@@ -92,7 +92,7 @@ pub fn target(name: &str) -> Option<&'static Target> {
 /// Runs a target by name.
 ///
 /// # Panics
-/// What the target finds, or that there is none of that name.
+/// If the target finds a bug, or no target has that name.
 pub fn run(name: &str, data: &[u8]) {
     match target(name) {
         Some(target) => (target.run)(data),

@@ -1,4 +1,5 @@
-//! `codeco-fuzz seeds FOLDER` writes the seeds of all targets; `codeco-fuzz run TARGET FILE…` runs inputs again.
+//! Fuzzing tool: `codeco-fuzz seeds FOLDER` writes the seeds of all targets; `codeco-fuzz run TARGET FILE…`
+//! replays inputs.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -28,7 +29,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Each seed in a file of its own, in a folder for each target.
+/// Writes one file per seed, in one folder per target.
 fn seeds(folder: &Path) -> Result<(), String> {
     for target in TARGETS {
         let folder = folder.join(target.name);

@@ -1,6 +1,6 @@
-//! Who lives.
+//! Fuzz target for membership and failure detection.
 
-/// A member of a small cluster, told anything by its neighbours.
+/// Sends arbitrary inputs to a member of a small cluster.
 pub(crate) mod ring {
     use codeco_membership::{MEMBERS_MAX, MembershipInput, MembershipOutput, Parting, Ring, RingConfig};
     use codeco_protocol::gossip::{GossipMessage, Life, Probe};
@@ -10,7 +10,7 @@ pub(crate) mod ring {
     use crate::input::{Input, Seed, read_body};
     use crate::samples;
 
-    /// Most steps of one input.
+    /// Maximum steps per input.
     const STEPS_MAX: usize = 256;
 
     fn member(byte: u8) -> codeco_protocol::ids::Identity {
@@ -35,7 +35,7 @@ pub(crate) mod ring {
                 break;
             }
         }
-        // It goes on, and says in the end when it is to be asked again.
+        // The core must keep working, and must still schedule its next tick.
         for _ in 0..40 {
             now.0 += 100_000;
             ring.handle(now, MembershipInput::Tick, &mut out);

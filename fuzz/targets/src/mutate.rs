@@ -1,11 +1,11 @@
-//! Seeded changes of inputs: the same numbers make the same inputs, on every machine.
+//! Seeded mutation of inputs: the same seed gives the same mutations on every machine.
 
 use fastrand::Rng;
 
-/// Longest input made.
+/// Maximum length of a mutated input.
 pub const INPUT_MAX: usize = 16 << 10;
 
-/// Values at the edges of what numbers hold, as they are written at one to nine bytes.
+/// Boundary values of integers, encoded in one to nine bytes.
 const EDGES: [&[u8]; 12] = [
     &[0],
     &[1],
@@ -21,11 +21,11 @@ const EDGES: [&[u8]; 12] = [
     &[0xfd, 0, 0, 0, 0, 0, 0, 0, 0x40],
 ];
 
-/// A changed copy of `data`, with pieces of `other` in it perhaps.
+/// Returns a mutated copy of `data`, which may include pieces of `other`.
 #[must_use]
 pub fn mutated(random: &mut Rng, data: &[u8], other: &[u8]) -> Vec<u8> {
     let mut bytes = data.to_vec();
-    // One change most of the time: of many, the first that is noticed hides the rest.
+    // Prefer few mutations: the first one that the parser rejects hides the others.
     for _ in 0..4 {
         change(random, &mut bytes, other);
         if random.bool() {
@@ -47,13 +47,13 @@ fn change(random: &mut Rng, bytes: &mut Vec<u8>, other: &[u8]) {
         1 => bytes[at] = random.u8(..),
         2 => bytes.truncate(at),
         3 => {
-            // A number, perhaps a length, at its edge.
+            // Write a boundary value, which may land on a length.
             let edge = EDGES[random.usize(..EDGES.len())];
             let end = if random.bool() { at + 1 } else { at };
             bytes.splice(at..end, edge.iter().copied());
         }
         4 => {
-            // A length of four bytes, or of two.
+            // Overwrite a two- or four-byte length.
             let value = [u32::MAX, 1 << 20, 1 << 31, random.u32(..)][random.usize(..4)].to_le_bytes();
             for (byte, new) in bytes[at..].iter_mut().zip(&value[..if random.bool() { 4 } else { 2 }]) {
                 *byte = *new;
@@ -64,7 +64,7 @@ fn change(random: &mut Rng, bytes: &mut Vec<u8>, other: &[u8]) {
             bytes.drain(at..end);
         }
         6 => {
-            // A segment, repeated.
+            // Repeat a segment.
             let end = (at + random.usize(1..=64)).min(bytes.len());
             let segment = bytes[at..end].to_vec();
             for _ in 0..random.usize(1..=16) {
@@ -72,7 +72,7 @@ fn change(random: &mut Rng, bytes: &mut Vec<u8>, other: &[u8]) {
             }
         }
         7 => {
-            // The rest of another input, or a piece of it.
+            // Splice in the tail or a piece of the other input.
             if other.is_empty() {
                 return;
             }

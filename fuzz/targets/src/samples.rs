@@ -1,4 +1,4 @@
-//! Sample values: small, but with something in every field.
+//! Sample values for seeds: small, but with every field set.
 
 mod control;
 mod identity;
@@ -41,11 +41,11 @@ pub(crate) use records::{
     app_records, app_spec, elector_records, home_records, lead_records, ledger_records, nested_copies,
 };
 
-/// The member that everything is told to.
+/// The member under test, which receives all messages.
 pub(crate) const OWN: MemberId = MemberId(1);
-/// Its lead, or its home, or another node.
+/// Its peer: the lead, the home, or another node.
 pub(crate) const OTHER: MemberId = MemberId(2);
-/// The life of its journal.
+/// Incarnation of the journal of the member under test.
 pub(crate) const LIFE: Incarnation = Incarnation(7);
 /// The application in all samples.
 pub(crate) const APP: AppUid = AppUid(5);
@@ -78,7 +78,7 @@ pub(crate) fn replica(index: u32) -> ReplicaId {
     ReplicaId { app: APP, service: service("front"), index }
 }
 
-/// What a copy has left for the next one.
+/// A checkpoint reference that a copy leaves for its successor.
 pub(crate) fn reference() -> Reference {
     Reference::read(b"s3://b/k").unwrap_or_else(|_| unreachable!("a short text"))
 }
@@ -214,7 +214,7 @@ pub(crate) fn replica_fact() -> Fact {
     }))
 }
 
-/// A signed map of [`node`] 1.
+/// A signed fact map of [`node`] 1.
 pub(crate) fn signed_state() -> OwnState {
     let sign = std::sync::Arc::new(|text: &[u8]| key().sign(text).ok());
     let mut state = OwnState::signed(9, Signer { domain: DOMAIN.to_owned(), owner: node(1), sign });
@@ -325,7 +325,7 @@ pub(crate) fn app_pages(records: Vec<HomeRecord>) -> AppPages {
     AppPages { apps: vec![page], more: true }
 }
 
-/// Manifests in the wild, and broken ones.
+/// Real-world manifests, and invalid ones.
 pub(crate) fn manifests() -> Vec<Vec<u8>> {
     let files = [
         include_str!("../../../deploy/examples/agv-control.yaml"),

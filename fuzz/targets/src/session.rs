@@ -1,6 +1,6 @@
-//! Frames of sessions, and relayed packets.
+//! Fuzz targets for session frames and relayed packets.
 
-/// Datagrams of relayed peers, as a relay and as an end gets them: sender and packet, one after the other.
+/// Feeds a sequence of (sender, packet) datagrams to a relay and to a relayed endpoint.
 pub(crate) mod relay_packets {
     use codeco_transport::hostile::{relayed, relayed_sample};
 
@@ -24,7 +24,7 @@ pub(crate) mod relay_packets {
     }
 }
 
-/// Requests, answers, and the frames they travel in.
+/// Parses requests, responses, and the frames that carry them.
 pub(crate) mod session_frames {
     use codeco_actors::hostile::{session_answer, session_frame, session_request, session_samples};
 

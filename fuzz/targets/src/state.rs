@@ -1,7 +1,7 @@
-//! Maps of facts, spread and merged.
+//! Fuzz target for spreading and merging fact maps.
 
-/// Three receivers hear maps of honest and of hostile owners, in any order, in pieces, and again. What an honest owner
-/// says is the same everywhere in the end, whatever the others say.
+/// Three receivers get the fact maps of honest and hostile owners in any order, in pieces, and repeatedly. An
+/// honest owner's facts must converge on all receivers, regardless of the hostile ones.
 pub(crate) mod state_merge {
     use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ pub(crate) mod state_merge {
     use crate::input::{Input, Seed, read_body};
     use crate::samples;
 
-    /// Most steps of one input.
+    /// Maximum steps per input.
     const STEPS_MAX: usize = 256;
-    /// Facts and members that a receiver may hold.
+    /// Limits on the facts and members that a receiver holds.
     const FACTS_MAX: usize = 8_192;
     const VIEWS_MAX: usize = 4_096;
 
@@ -49,13 +49,13 @@ pub(crate) mod state_merge {
                         .remove(&FactKey::App(codeco_protocol::ids::AppUid((key % 40).into())));
                 }
                 3 => {
-                    // A delta of an honest owner, from any version, to anybody.
+                    // Deliver an honest owner's delta, from any version, to any receiver.
                     let (n, to, from) = (input.byte(), input.byte(), u64::from(input.byte()));
                     let delta = own[usize::from(n % 2)].delta(from);
                     let _ = views[usize::from(to % 3)].apply(now, &honest(n), delta);
                 }
                 4 => {
-                    // The same, passed on by somebody who knows it.
+                    // The same, but relayed from another receiver's view.
                     let (n, by, to, from) =
                         (input.byte(), input.byte(), input.byte(), u64::from(input.byte()));
                     let known = views[usize::from(by % 3)].get(honest(n).id);
@@ -86,7 +86,7 @@ pub(crate) mod state_merge {
         views.iter().for_each(check);
     }
 
-    /// What somebody else says of its own map: from any version, to any, with any facts.
+    /// Applies an arbitrary delta of a hostile owner's own map: any versions, any facts.
     fn hostile(input: &mut Input<'_>, now: BootTime, views: &mut [Views; 3]) {
         let (who, to) = (input.byte(), input.byte());
         let owner = samples::node(u128::from(who % 4) + 2);
@@ -97,7 +97,7 @@ pub(crate) mod state_merge {
                 let _ = views.apply(now, &owner, delta);
             }
             Some(GossipMessage::Sealed(mut sealed)) => {
-                // Nobody can sign for the honest.
+                // A hostile member cannot sign for an honest owner.
                 sealed.owner = owner;
                 let _ = views.apply_sealed(now, sealed, who % 2 == 0);
             }
@@ -106,7 +106,7 @@ pub(crate) mod state_merge {
     }
 
     fn caught_up(own: &OwnState, owner: &Identity, views: &mut Views) -> BTreeMap<String, Fact> {
-        // Every piece brings a receiver further, so as many pieces as there are versions are enough.
+        // Each delta advances the receiver by at least one version, which bounds the loop.
         for _ in 0..=own.version() {
             let have = views.get(owner.id).map(|view| view.mark().version).unwrap_or_default();
             if have == own.version() {

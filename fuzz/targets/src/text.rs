@@ -1,6 +1,6 @@
-//! What people write.
+//! Fuzz targets for text that users write.
 
-/// Manifests, from the text to what is placed.
+/// Parses, checks and resolves manifests.
 pub(crate) mod manifest {
     use codeco_protocol::api::{FILE_ERRORS_MAX, load_manifests};
 
@@ -17,7 +17,7 @@ pub(crate) mod manifest {
             let _ = app.check();
             let Ok(resolved) = app.resolve(1) else { continue };
             drop(resolved);
-            // What is shown to people can be handed in again.
+            // A manifest that is printed must parse again to the same value.
             let shown = serde_json::to_string(app).unwrap_or_default();
             let again = load_manifests("app.json", &shown);
             assert_eq!(again.as_deref().ok(), Some(std::slice::from_ref(app)), "{shown}");
@@ -29,7 +29,7 @@ pub(crate) mod manifest {
     }
 }
 
-/// Quantities, times, selectors.
+/// Parses quantities, times and selectors.
 pub(crate) mod texts {
     use codeco_protocol::api::{Quantity, Selector, parse_count, parse_rfc3339, rfc3339};
     use codeco_protocol::demands::Level;

@@ -1,4 +1,4 @@
-//! Messages, kind by kind.
+//! Fuzz targets for wire messages, one per message family.
 
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::gossip::{GossipMessage, Probe};
@@ -6,7 +6,7 @@ use codeco_protocol::gossip::{GossipMessage, Probe};
 use crate::input::{extremes_of, read, seeds_of};
 use crate::samples;
 
-/// First messages of connections.
+/// The first messages of a connection.
 pub(crate) mod wire_hello {
     use super::{read, seeds_of};
     use codeco_transport::identity::JoinToken;
@@ -29,7 +29,7 @@ pub(crate) mod wire_hello {
     }
 }
 
-/// Becoming a member.
+/// Join requests and replies.
 pub(crate) mod wire_join {
     use super::{read, samples, seeds_of};
     use codeco_transport::identity::{Ca, JoinReply, JoinRequest};
@@ -51,7 +51,7 @@ pub(crate) mod wire_join {
     }
 }
 
-/// Fresh certificates.
+/// Certificate renewal.
 pub(crate) mod wire_renew {
     use super::{read, samples, seeds_of};
     use codeco_transport::identity::{Ca, LocalIssuer, MemberKey, RenewReply, RenewRequest};
@@ -77,7 +77,7 @@ pub(crate) mod wire_renew {
     }
 }
 
-/// Whom to trust.
+/// Trust lists.
 pub(crate) mod wire_trust {
     use super::{read, samples, seeds_of};
     use codeco_transport::identity::{SignedTrust, TrustList};
@@ -88,7 +88,7 @@ pub(crate) mod wire_trust {
         let trust = samples::trust();
         let before = trust.version();
         match trust.adopt(&signed) {
-            // Whatever passes was signed by the authority, so it is the sample itself.
+            // An accepted list was signed by the CA, so it must be the sample itself.
             Ok(true) => assert_eq!(Some(&signed), Some(samples::signed_trust()), "nobody else can sign"),
             Ok(false) | Err(_) => assert_eq!(trust.version(), before, "what is not taken changes nothing"),
         }
@@ -101,7 +101,7 @@ pub(crate) mod wire_trust {
     }
 }
 
-/// Gossip, with the checks of what comes out of it.
+/// Gossip messages, and the validation of their contents.
 pub(crate) mod wire_gossip {
     use super::{Coordinate, GossipMessage, extremes_of, read, samples, seeds_of};
 
@@ -167,7 +167,7 @@ pub(crate) mod wire_control {
         for message in &batch.messages {
             let _ = message.addressee();
             if let ControlMessage::Bid { lines, .. } = message {
-                // Shown to people as they come.
+                // Filter reasons are shown to users unchanged, so formatting them must not panic.
                 lines.iter().flat_map(|line| &line.obstacles).for_each(|(_, obstacle)| {
                     let _ = obstacle.to_string();
                 });
@@ -185,7 +185,7 @@ pub(crate) mod wire_control {
     }
 }
 
-/// Questions about a process, and the answers.
+/// Inspection requests and replies.
 pub(crate) mod wire_inspection {
     use super::{extremes_of, read, samples, seeds_of};
     use codeco_actors::acm::apps::AppPages;
@@ -215,7 +215,7 @@ pub(crate) mod wire_inspection {
     }
 }
 
-/// Loads, models, and gates.
+/// Load facts, forecast models and gate facts.
 pub(crate) mod wire_learning {
     use super::{GossipMessage, read, samples, seeds_of};
     use codeco_actors::pdlc::forecaster::Forecaster;

@@ -1,18 +1,18 @@
-//! Every target on its seeds and on changes of these: the same inputs each time, but for keys and certificates. The first
-//! tier has the first part of the changes, the full one all of them.
+//! Runs every fuzz target on its seeds and mutations of them. The inputs are the same in each run, except for
+//! keys and certificates. The first test tier runs a prefix of the mutations, the full tier all of them.
 
 use std::path::PathBuf;
 
 use codeco_fuzz::{TARGETS, Target, mutated, target};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Memory of the whole test process: an allocation that follows a length in an input does not fit.
+/// Memory limit of the test process, so that an allocation sized by a length in the input fails.
 const MEMORY_MAX: u64 = 1 << 30;
 
-/// Of so many changes, the first tier tries one.
+/// The first tier runs one in this many mutations.
 const FIRST_TIER_TRIES_ONE_OF: u32 = 4;
 
-/// Keeps the input at hand if the target panics.
+/// Saves the current input to a file if the target panics.
 struct Input<'a> {
     name: &'a str,
     bytes: Vec<u8>,
@@ -30,7 +30,7 @@ impl Drop for Input<'_> {
     }
 }
 
-/// Runs a target on its seeds, their extremes, and `changes` of them.
+/// Runs a target on its seeds, their extreme variants, and `changes` mutations.
 fn run(name: &str, changes: impl Fn(&Target) -> u32) {
     let soft = getrlimit(Resource::Data);
     let _ = setrlimit(Resource::Data, Rlimit { current: Some(MEMORY_MAX), maximum: soft.maximum });
@@ -44,10 +44,10 @@ fn run(name: &str, changes: impl Fn(&Target) -> u32) {
         (target.run)(&input.bytes);
     }
     let mut random = fastrand::Rng::with_seed(0x00c0_dec0);
-    // Changes of changes go further than changes of seeds.
+    // Mutating earlier mutations reaches further than mutating only the seeds.
     let mut pool = seeds.clone();
     for _ in 0..changes(target) {
-        // Most changes of changes mean nothing any more.
+        // Start from a seed most of the time, because most twice-mutated inputs no longer parse.
         let bases = if random.u8(..) < 64 { &pool } else { &seeds };
         let (base, other) = (random.usize(..bases.len()), random.usize(..seeds.len()));
         input.bytes = mutated(&mut random, &bases[base], &seeds[other]);

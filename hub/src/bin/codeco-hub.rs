@@ -1,4 +1,4 @@
-//! The hub as a program of its own, for images that hold nothing else.
+//! The hub as a standalone program, for images that contain only the hub.
 
 use std::process::ExitCode;
 
@@ -6,7 +6,7 @@ use clap::Parser;
 use codeco_actors::process::{DaemonOptions, run_daemon};
 use codeco_hub::process::{HubOptions, read_access, run};
 
-/// Runs a CODECO hub.
+/// Run a CODECO hub.
 #[derive(Debug, Parser)]
 #[command(name = "codeco-hub", version)]
 struct Program {

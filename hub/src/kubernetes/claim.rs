@@ -1,6 +1,9 @@
-//! Which hub serves an object. The first one writes itself down on it before it gives the application to the fleet, and
-//! becomes its home by that: nobody else can change it then. So the mark stays when the Lease moves on. Another hub takes it
-//! over only if it has adopted the application; otherwise it says how things stand until the first one is back.
+//! Decides which hub serves an object.
+//!
+//! The first hub annotates the object before it applies the application, and so becomes its home; no other
+//! hub can change the application then. The annotation therefore stays when the Lease moves to another hub.
+//! That hub claims the object only if it has adopted the application; otherwise it only updates the status
+//! until the first hub is back.
 
 use std::collections::BTreeSet;
 
@@ -9,52 +12,53 @@ use codeco_protocol::ids::MemberId;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
-/// The hub, then the object's uid: a copy of the object, restored or applied elsewhere, is nobody's yet.
+/// The claim annotation: the hub's id, then the object's uid. The uid ensures that a restored or re-applied
+/// object is unclaimed.
 pub(super) const ANNOTATION: &str = "codeco.he-codeco.eu/hub";
 
-/// What a hub has to do with an object.
+/// The action that a hub takes on an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
-    /// It is its own: what is wanted is applied, and what becomes of it told.
+    /// The object is this hub's: apply its spec and write its status.
     Serve,
-    /// It is to be its own.
+    /// Claim the object for this hub.
     Claim,
-    /// Its hub is not heard: only how it stands is told.
+    /// The object's hub is unreachable: only write its status.
     Tell,
-    /// Another hub's, or nobody's yet.
+    /// Do nothing: the object belongs to another hub, or this hub may not claim it.
     Leave,
 }
 
-/// What this hub is to others.
+/// The facts about this hub that decide its action on an object.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Standing<'a> {
     pub(super) own: MemberId,
-    /// Whether it holds the Lease.
+    /// True if this hub holds the Lease.
     pub(super) leads: bool,
-    /// Members that are heard.
+    /// Members that are alive.
     pub(super) heard: &'a BTreeSet<MemberId>,
 }
 
-/// The mark of a hub on an object.
+/// Returns the value of the claim annotation for hub `own`.
 pub(super) fn mark(own: MemberId, object: &DynamicObject) -> String {
     format!("{own}/{}", object.uid().unwrap_or_default())
 }
 
-/// The hub that has claimed an object, if it is a hub's.
+/// Returns the hub that has claimed an object, if any.
 pub(super) fn claimed(object: &DynamicObject) -> Option<&str> {
     let (hub, uid) = object.annotations().get(ANNOTATION)?.split_once('/')?;
     (Some(uid) == object.metadata.uid.as_deref()).then_some(hub)
 }
 
 impl Standing<'_> {
-    /// What to do with an object whose application is known as `app`.
+    /// Returns the action for an object whose application the fleet lists as `app`.
     pub(super) fn part(&self, object: &DynamicObject, app: Option<&AppView>) -> Part {
         let is_heard = |hub: &str| self.heard.iter().any(|member| member.to_string() == hub);
         match claimed(object) {
             Some(hub) if hub == self.own.to_string() => Part::Serve,
             None if self.leads => Part::Claim,
             Some(hub) if self.leads && !is_heard(hub) => {
-                // Nobody else is named as its home: it was adopted here.
+                // No other member is named as the home, so this hub has adopted the application.
                 if app.is_some_and(|app| app.home.is_none()) { Part::Claim } else { Part::Tell }
             }
             _ => Part::Leave,

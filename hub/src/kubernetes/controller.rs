@@ -1,9 +1,11 @@
-//! Brings the `CodecoApp`s of a Kubernetes cluster to the fleet, and what becomes of them back.
+//! The controller that applies a Kubernetes cluster's `CodecoApp`s to the fleet and writes their status back.
 //!
-//! The fleet does not depend on that cluster: while its API server is away, everything that was applied goes on, is healed
-//! and moved. An object is taken as it is by then when the server is back.
+//! The fleet does not depend on that cluster: while its API server is down, applied applications keep running
+//! and are still healed and moved. Once the server is back, the controller applies the current state of each
+//! object.
 //!
-//! Several hubs may serve one cluster: `lease` says which of them takes new objects, `claim` whose the others are.
+//! Several hubs may serve one cluster: `lease` decides which of them takes new objects, and `claim` which one
+//! serves each existing object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,23 +31,24 @@ use super::objects::{FINALIZER, hold, let_go, manifest, resource, tell};
 use super::status::AppStatus;
 use crate::fleet::Filter;
 
-/// Between two looks at what has become of applications.
+/// Interval between reconciliations.
 const LOOK: Duration = Duration::from_millis(500);
-/// Longest pause between two tries to hear of applications again.
+/// Maximum back-off between attempts to restart the watch.
 const AWAY_MAX: Duration = Duration::from_secs(3);
-/// Before it begins anew after a failure.
+/// Delay before the controller restarts after a failure.
 const RESTART: Duration = Duration::from_secs(1);
-/// Objects served at most.
+/// Maximum number of objects served.
 const OBJECTS_MAX: usize = 16_384;
-/// Before the fleet is given again what it could not take as things stood: one of that name was still being deleted, or its
-/// home was full.
+/// Delay before retrying an apply that was refused temporarily: an application of that name was still being
+/// deleted, or the home was full.
 const AGAIN: Micros = Micros::from_secs(5);
-/// Status of such a refusal.
+/// HTTP status of such a temporary refusal.
 const CONFLICT: u16 = 409;
-/// Between two writes of a status in which only figures have changed, such as for how long a node has been silent.
+/// Minimum interval between status writes in which only numbers have changed, such as the time for which a
+/// node has been silent.
 const FIGURES: Micros = Micros::from_secs(60);
 
-/// Why the cluster of the applications cannot be found.
+/// Failure to create a client for the cluster that holds the applications.
 #[derive(Debug, thiserror::Error)]
 #[error("kubeconfig {from}: {detail}")]
 pub struct KubernetesError {
@@ -59,38 +62,40 @@ pub(crate) async fn connect(from: &str) -> Result<Client, KubernetesError> {
     codeco_actors::kubernetes::client(from).await.map_err(failed)
 }
 
-/// An object, and how far it was served.
+/// An object and the state of its reconciliation.
 struct Served {
     object: DynamicObject,
-    /// Generation that the fleet has taken, or refused with these words.
+    /// The generation last applied to the fleet, with the error message if it was refused.
     taken: Option<(i64, Result<(), String>)>,
-    /// When it is to be given to the fleet again, which has refused it for how things stood, not for what it says.
+    /// Time of the next apply after a temporary refusal. `written_status` is the status last written to the
+    /// object.
     again: Option<BootTime>,
     told: Option<AppStatus>,
-    /// When it was told that.
+    /// Time of the last status write.
     told_at: BootTime,
 }
 
 impl Served {
-    /// Whether the fleet is to be given that generation now.
+    /// Returns `true` if `generation` must be applied to the fleet now.
     fn is_due(&self, generation: i64, now: BootTime) -> bool {
         self.taken.as_ref().is_none_or(|(taken, _)| *taken != generation)
             || self.again.is_some_and(|at| at <= now)
     }
 }
 
-/// Held by the hub that takes what is new. A machine that is paused while it holds it may still act once afterwards; that does no
-/// harm, because each object is claimed under its version ([`claim`](super::claim)), and a claim lasts longer.
+/// The Lease held by the hub that claims new objects. A machine that is paused while holding it may still act
+/// once afterwards. That is harmless, because each claim is conditional on the object's resource version
+/// ([`claim`](super::claim)) and outlasts the Lease.
 const LEASE: &str = "codeco-hub";
-/// In seconds, as for Kubernetes' own controllers.
+/// Duration of the Lease in seconds, as for Kubernetes' own controllers.
 const LEASE_LASTS: i32 = 15;
 
 type Key = (String, String);
 
-/// Members that are heard.
+/// Returns the members that are alive.
 type Heard = dyn Fn() -> BTreeSet<MemberId> + Send + Sync;
 
-/// What it takes to serve a cluster.
+/// The dependencies of the controller.
 #[derive(Clone)]
 pub(crate) struct Server {
     pub(crate) client: Client,
@@ -105,12 +110,13 @@ struct Controller {
     held: Held,
     teller: Teller,
     served: BTreeMap<Key, Served>,
-    /// Objects of a list that is being read anew; what is not among them is gone.
+    /// Keys received during a relist. Objects that are not among them at its end have been deleted.
     listed: Option<Vec<Key>>,
 }
 
 impl Server {
-    /// Serves until `stopped` says so. What fails begins anew: it keeps nothing that the cluster and the fleet do not know.
+    /// Serves until `stopped` becomes true. The controller restarts after a failure, which is safe because
+    /// all its state comes from the cluster and the fleet.
     pub(crate) async fn keep_serving(self, stopped: watch::Receiver<bool>) {
         let (hold, held) = watch::channel(None);
         let wants = Candidacy {
@@ -128,7 +134,7 @@ impl Server {
         loop {
             let mut until = stopped.clone();
             let served = tokio::spawn(serve(self.clone(), held.clone(), async move {
-                // A dropped sender means the same.
+                // A dropped sender also stops the controller.
                 let _ = until.wait_for(|stop| *stop).await;
             }));
             let ended = served.await;
@@ -202,7 +208,7 @@ impl Controller {
         }
         let is_own = claimed(&object) == Some(self.server.own.to_string().as_str());
         let known = self.served.remove(&key).filter(|known| is_own && known.object.uid() == object.uid());
-        // What another hub has told of it counts as told.
+        // A status that another hub has written counts as already written.
         let status =
             || object.data.get("status").and_then(|status| serde_json::from_value(status.clone()).ok());
         let served = match known {
@@ -222,12 +228,13 @@ impl Controller {
         else {
             return;
         };
-        // Where a home cannot be asked, an application that is not listed may be there: nothing follows from that.
+        // If a home is unreachable, an application that is not listed may still exist, so its absence proves
+        // nothing.
         let is_whole = apps.warnings.is_empty();
         let (apps, replicas) = (apps.items, replicas.items);
         let (own, heard) = (self.server.own, (self.server.heard)());
         for ((namespace, name), served) in &mut self.served {
-            // Asked for each, because each may take a while.
+            // Check the Lease for each object, because reconciling one may take a while.
             let leads = self.held.borrow().is_some_and(|until| boot_now() < until);
             let standing = Standing { own, leads, heard: &heard };
             let app =
@@ -244,9 +251,10 @@ impl Controller {
             let step = async {
                 match part {
                     Part::Leave => Ok(()),
-                    // Others keep it, and the fleet has never heard of it.
+                    // Only other finalizers hold the object, and it was never applied to the fleet.
                     _ if is_deleted && !is_held => Ok(()),
-                    // Before the fleet hears of it, or a deletion in between would leave its replicas.
+                    // Add the finalizer before applying, or a deletion in between would leave the replicas
+                    // running.
                     Part::Claim => hold(&self.server.client, &served.object, own).await,
                     Part::Serve if is_unsure => Ok(()),
                     Part::Serve => serve_one(&self.server, &self.teller, served, app, &replicas).await,
@@ -260,14 +268,15 @@ impl Controller {
     }
 }
 
-/// Whether the fleet may have an application that it does not list, because a home that could tell of it cannot be asked.
+/// Returns `true` if the fleet may have an application that it does not list, because the home is
+/// unreachable.
 async fn may_have(fleet: &dyn Fleet, namespace: &str, name: &str) -> bool {
     let (Ok(namespace), Ok(app)) = (Namespace::new(namespace), AppName::new(name)) else { return false };
     let filter = Filter { namespace: Some(namespace), app: Some(app), ..Filter::default() };
     !fleet.apps(filter).await.is_ok_and(|found| found.items.is_empty() && found.warnings.is_empty())
 }
 
-/// Does what is next for an object of this hub.
+/// Performs the next reconciliation step for an object of this hub.
 async fn serve_one(
     server: &Server,
     teller: &Teller,
@@ -304,7 +313,7 @@ async fn serve_one(
             Err(error) => Err(error),
         };
         served.taken = Some((generation, taken));
-        // What has become of it is seen at the next look.
+        // The status is written at the next reconciliation.
         return Ok(());
     }
     let now = rfc3339(wall_now());
@@ -312,7 +321,7 @@ async fn serve_one(
     let status = match (&served.taken, app) {
         (Some((_, Err(message))), _) => AppStatus::refused(generation, message, &now),
         (_, Some(app)) => AppStatus::of(generation, app, &own, &now),
-        // Deleted by other means than this object: it is wanted, so it is applied again.
+        // The application was deleted by other means, but the object still exists, so apply it again.
         (_, None) => {
             served.taken = None;
             return Ok(());
@@ -321,7 +330,8 @@ async fn serve_one(
     write(server, teller, served, status, &own).await
 }
 
-/// Tells how an object stands whose hub is not heard. What was changed since waits for that hub, which alone can change it.
+/// Writes the status of an object whose hub is unreachable. Changes to its spec wait, because only that hub
+/// can apply them.
 async fn tell_one(
     server: &Server,
     teller: &Teller,
@@ -353,7 +363,7 @@ fn replicas_of(app: Option<&AppView>, replicas: &[ReplicaView]) -> Vec<ReplicaVi
     replicas.iter().filter(is_own).cloned().collect()
 }
 
-/// Writes a status that is new, and says what has changed.
+/// Writes the status if it has changed, and records events for the changes.
 async fn write(
     server: &Server,
     teller: &Teller,

@@ -1,8 +1,9 @@
-//! The custom resources, made from the types that they are read with, so that both say the same.
+//! The custom resource definitions, generated from the types that parse the resources so that the two always
+//! agree.
 //!
-//! Group, version and fields are the published ones; `spec.placement` and most of the status are ours, and optional. What the
-//! API server is told here it refuses by itself, with the field and what was expected; the rest is found when a hub reads the
-//! object, and said in its status.
+//! Group, version and fields are the published ones; `spec.placement` and most of the status are optional
+//! extensions. The API server itself rejects violations of this schema, naming the field and the expected
+//! value. A hub finds all other errors when it reads the object, and reports them in the status.
 
 use codeco_protocol::api::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, CONTAINERS_MAX, EdgeClusterSpec, EdgeClusterStatus, KIND,
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::status::AppStatus;
 
-/// Its name in paths.
+/// The plural name of `CodecoApp`, as used in API paths.
 pub const PLURAL: &str = "codecoapps";
 
 /// Group and version of [`API_VERSION`].
@@ -23,7 +24,7 @@ pub(super) fn group_and_version() -> (&'static str, &'static str) {
     API_VERSION.split_once('/').unwrap_or((API_VERSION, "v1alpha1"))
 }
 
-/// A resource, for people and in paths.
+/// The names and description of a resource.
 struct Names {
     kind: &'static str,
     plural: &'static str,
@@ -83,7 +84,7 @@ fn definition(names: &Names, columns: &Value, spec: &Value, status: &Value) -> V
 pub fn codeco_app() -> Value {
     let mut spec = structural::<AppSpec>();
     refine(&mut spec);
-    // Manifests that were written out of a cluster carry the status of another operator.
+    // Manifests exported from a cluster may carry the status of another operator.
     let mut status = structural::<AppStatus>();
     status["x-kubernetes-preserve-unknown-fields"] = true.into();
     let names = Names {
@@ -127,7 +128,7 @@ pub fn edge_cluster() -> Value {
     definition(&names, &columns, &structural::<EdgeClusterSpec>(), &structural::<EdgeClusterStatus>())
 }
 
-/// The schema of a type in the form that Kubernetes takes.
+/// Returns the structural schema of a type, as Kubernetes requires it.
 fn structural<T: JsonSchema>() -> Value {
     let inline = |settings: &mut SchemaSettings| {
         settings.inline_subschemas = true;
@@ -142,7 +143,7 @@ fn structural<T: JsonSchema>() -> Value {
     schema
 }
 
-/// Takes out what only readers of the source can follow, or the API server does not know.
+/// Removes rustdoc links and the schema features that the API server does not support.
 fn plain(schema: &mut Value) {
     let Some(fields) = schema.as_object_mut() else {
         schema.as_array_mut().into_iter().flatten().for_each(plain);
@@ -163,7 +164,7 @@ fn plain(schema: &mut Value) {
         }
         fields.insert("nullable".into(), true.into());
     }
-    // Manifests leave a class open by an empty text.
+    // Manifests use an empty string for an unset class.
     if fields.get("type") == Some(&json!("string"))
         && let Some(Value::Array(words)) = fields.get_mut("enum")
     {
@@ -178,7 +179,7 @@ fn plain(schema: &mut Value) {
     fields.values_mut().for_each(plain);
 }
 
-/// A description without links into the documentation of the source.
+/// Returns a description without its rustdoc links.
 fn words_of(about: &str) -> String {
     let mut text = about.replace('\n', " ").replace("[`", "`").replace("`]", "`");
     while let Some(at) = text.find("`(") {
@@ -188,7 +189,7 @@ fn words_of(about: &str) -> String {
     text
 }
 
-/// Adds what the types do not say.
+/// Adds the constraints that the Rust types do not express.
 fn refine(spec: &mut Value) {
     let services = &mut spec["properties"]["codecoapp-msspec"];
     services["minItems"] = 1.into();
@@ -204,7 +205,7 @@ fn refine(spec: &mut Value) {
     let channel = &mut service["serviceChannels"]["items"]["properties"];
     channel["chanelName"] =
         json!({ "type": "string", "description": "The same as channelName, as samples write it." });
-    // What a pod may say is for the API servers of the clusters it runs in.
+    // The pod spec is validated by the API servers of the clusters that run the pod.
     service["podspec"] = json!({
         "type": "object",
         "description": "What each replica runs: a PodSpec of core/v1. What is not read here reaches the cluster untouched.",
@@ -235,8 +236,9 @@ mod tests {
 
     use super::*;
 
-    /// `CODECO_RENEW_CRDS=1 cargo test -p codeco-hub --lib definitions` writes the files anew: those to apply by hand,
-    /// and a copy in the chart that installs each, because a chart holds all it needs.
+    /// `CODECO_RENEW_CRDS=1 cargo test -p codeco-hub --lib definitions` regenerates the files: those to apply
+    /// by hand, and a duplicate of each in the chart that installs it, because a chart must be
+    /// self-contained.
     #[test]
     fn definitions_among_the_files_to_deploy_are_those_made_from_the_types() {
         let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");

@@ -1,5 +1,5 @@
-//! What `kubectl describe codecoapp` lists under «Events»: where each replica went, and why one goes nowhere, with the
-//! reasons that kube-scheduler uses for pods.
+//! Kubernetes events, as listed by `kubectl describe codecoapp`: the placement of each replica, and the cause
+//! if one cannot be placed. They use the same reasons as kube-scheduler does for pods.
 
 use std::collections::BTreeSet;
 
@@ -16,16 +16,17 @@ use tokio::sync::mpsc;
 use super::objects::resource;
 use super::status::{AppStatus, Placed};
 
-/// Who says it.
+/// Name of the reporting controller.
 const REPORTER: &str = "codeco";
-/// Replicas of one application named one by one each time it is looked at; the status has them all.
+/// Maximum number of replicas of one application that get their own event per reconciliation. The status
+/// lists them all.
 const NAMED_MAX: usize = 32;
-/// Events on their way at most: those beyond are dropped, which costs a line for people.
+/// Capacity of the event queue. Further events are dropped; they are only informational.
 const QUEUE_LEN: usize = 1_024;
-/// Longest text that Kubernetes takes.
+/// Maximum length of an event's note in Kubernetes.
 const NOTE_LEN: usize = 1_024;
 
-/// A line of the list.
+/// An event to be recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Said {
     is_warning: bool,
@@ -33,7 +34,7 @@ pub(super) struct Said {
     note: String,
 }
 
-/// What is new since `before`.
+/// Returns the events for the changes since `before`.
 pub(super) fn news(before: Option<&AppStatus>, now: &AppStatus, replicas: &[ReplicaView]) -> Vec<Said> {
     let key = |placed: &Placed| (placed.service_name.clone(), placed.index, placed.node_name.clone());
     let known: BTreeSet<_> = before.iter().flat_map(|before| &before.placements).map(key).collect();
@@ -69,7 +70,7 @@ pub(super) fn news(before: Option<&AppStatus>, now: &AppStatus, replicas: &[Repl
     all
 }
 
-/// Hands events to a task of its own: they are worth no delay.
+/// Writes events from a background task, so that they never delay reconciliation.
 #[derive(Debug, Clone)]
 pub(super) struct Teller(mpsc::Sender<(String, Event)>);
 
@@ -87,7 +88,7 @@ impl Teller {
         Self(queue)
     }
 
-    /// Says `all` of an object.
+    /// Queues the events in `all` for an object.
     pub(super) fn tell(&self, object: &DynamicObject, all: Vec<Said>) {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
         let kind = resource();
@@ -115,7 +116,7 @@ impl Teller {
             };
             event.metadata.namespace = Some(namespace.clone());
             event.metadata.name = Some(format!("{name}.{:x}-{number}", now.as_nanosecond()));
-            // A full queue drops it.
+            // The event is dropped if the queue is full.
             let _ = self.0.try_send((namespace.clone(), event));
         }
     }

@@ -2,9 +2,9 @@
 //!
 //! | file | concept |
 //! |---|---|
-//! | `controller` | brings objects to the fleet, and what becomes of them back |
-//! | `claim` | which hub serves an object; new ones are taken by the one that holds a [`Lease`](codeco_actors::kubernetes::lease) |
-//! | `objects`, `status`, `events` | what is written to the API server |
+//! | `controller` | applies objects to the fleet and writes their status back |
+//! | `claim` | assigns objects to hubs; new ones by a [`Lease`](codeco_actors::kubernetes::lease) |
+//! | `objects`, `status`, `events` | writes to the API server |
 //! | `definitions` | the definition of the resource |
 
 mod claim;

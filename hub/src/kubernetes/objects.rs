@@ -1,4 +1,4 @@
-//! `CodecoApp`s as the API server has them, and what is written back.
+//! Reads `CodecoApp` objects and patches their finalizer, claim and status.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use super::claim::{ANNOTATION, mark};
 use super::definitions::{PLURAL, group_and_version};
 use super::status::AppStatus;
 
-/// The object stays until the fleet has given back all its replicas. To be rid of one whose hub is gone for good, take it out
-/// with `kubectl patch`.
+/// Keeps the object until the fleet has removed all its replicas. If its hub is permanently gone, remove the
+/// finalizer with `kubectl patch`.
 pub(super) const FINALIZER: &str = "codeco.he-codeco.eu/replicas";
-/// An answer to a change may take so long.
+/// Timeout of a patch.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// The resource.
@@ -25,7 +25,7 @@ pub(super) fn resource() -> ApiResource {
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, KIND), PLURAL)
 }
 
-/// What the fleet is given of an object: what its user wrote, without what the API server keeps beside.
+/// Converts an object to a manifest: the fields that its user wrote, without those that the API server adds.
 pub(super) fn manifest(object: &DynamicObject) -> Result<CodecoApp, String> {
     let value = json!({
         "apiVersion": API_VERSION,
@@ -49,15 +49,15 @@ async fn patch(client: &Client, object: &DynamicObject, change: &Value, status: 
     };
     match tokio::time::timeout(ANSWER_MAX, asked).await {
         Ok(Ok(_)) => Ok(()),
-        // It has gone meanwhile.
+        // The object was deleted meanwhile.
         Ok(Err(kube::Error::Api(answer))) if answer.code == 404 => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no answer within {} s", ANSWER_MAX.as_secs())),
     }
 }
 
-/// Writes a hub down on an object as the one that serves it, and has the object stay until that lets it go. Refused if
-/// somebody has changed the object meanwhile, another hub above all.
+/// Annotates an object as served by hub `own` and adds the finalizer. Fails if the object has changed since
+/// it was read, in particular by another hub's claim.
 pub(super) async fn hold(client: &Client, object: &DynamicObject, own: MemberId) -> Result<(), String> {
     let mut all: Vec<&str> = object.finalizers().iter().map(String::as_str).collect();
     if !all.contains(&FINALIZER) {
@@ -71,7 +71,8 @@ pub(super) async fn hold(client: &Client, object: &DynamicObject, own: MemberId)
     patch(client, object, &change, false).await
 }
 
-/// Takes our finalizer off an object; others stay. Refused if somebody has changed the object meanwhile.
+/// Removes this controller's finalizer and keeps the others. Fails if the object has changed since it was
+/// read.
 pub(super) async fn let_go(client: &Client, object: &DynamicObject) -> Result<(), String> {
     let others: Vec<&String> = object.finalizers().iter().filter(|name| *name != FINALIZER).collect();
     let change =
@@ -82,7 +83,7 @@ pub(super) async fn let_go(client: &Client, object: &DynamicObject) -> Result<()
 /// Writes the status of an object.
 pub(super) async fn tell(client: &Client, object: &DynamicObject, status: &AppStatus) -> Result<(), String> {
     let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
-    // What is not said any more would stay: a merge only takes away what is null.
+    // A merge patch removes a field only if it is null; an omitted field would keep its old value.
     for field in ["errorMsg", "energy"] {
         if status[field].is_null() {
             status[field] = Value::Null;

@@ -1,21 +1,21 @@
-//! What a `CodecoApp` says of itself: the published fields, and ours.
+//! The status of a `CodecoApp`: the published fields and this implementation's extensions.
 
 use codeco_protocol::api::StatusCondition;
 use codeco_protocol::api::{AppPhase, AppView, EnergyView, ReplicaView};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Replicas listed at most: what an object may hold is bounded.
+/// Maximum number of replicas listed, because the size of an object is limited.
 const PLACEMENTS_MAX: usize = 256;
 
-/// How an application stands, in one word.
+/// Overall state of an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Standing {
     /// All replicas are ready.
     OK,
-    /// Not all are, or it is being changed.
+    /// Some replicas are not ready, or a change is in progress.
     Warning,
-    /// It is not accepted as it is written.
+    /// The spec was rejected.
     Error,
 }
 
@@ -23,52 +23,52 @@ pub enum Standing {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AppStatus {
-    /// How it stands, in one word.
+    /// Overall state of the application.
     pub status: Standing,
-    /// What is wrong, and what to do.
+    /// Description of the problem and its remedy.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error_msg: String,
-    /// Generation of the object that this is about.
+    /// Generation of the object that this status describes.
     pub observed_generation: i64,
-    /// Replicas ready, of those wanted: `2/3`.
+    /// Ready replicas out of the desired number, such as `2/3`.
     #[serde(default)]
     pub ready: String,
-    /// Clusters in which it has replicas, for people.
+    /// Comma-separated list of the clusters that run its replicas.
     #[serde(default)]
     pub clusters: String,
-    /// What it has used, for people: `12.0 kJ`. Not there where nobody knows.
+    /// Energy used so far, such as `12.0 kJ`. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub energy: Option<String>,
-    /// Conditions as Kubernetes has them.
+    /// Standard Kubernetes conditions.
     #[serde(default)]
     pub conditions: Vec<StatusCondition>,
-    /// Where each replica is.
+    /// Placement of each replica.
     #[serde(default)]
     pub placements: Vec<Placed>,
 }
 
-/// Where a replica is.
+/// Placement of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Placed {
-    /// Service.
+    /// Name of the service.
     pub service_name: String,
-    /// Number of the copy, from 0.
+    /// Index of the replica, starting at 0.
     pub index: u32,
-    /// Cluster.
+    /// Name of the cluster.
     pub cluster_name: String,
-    /// Node.
+    /// Name of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
-    /// How it stands.
+    /// Phase of the replica.
     pub phase: String,
-    /// The decision that put it there: `codeco explain` tells why.
+    /// Id of the decision that placed the replica; `codeco explain` shows the reasons.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decision: Option<String>,
 }
 
 impl AppStatus {
-    /// Of an application that the fleet has taken. `now`: RFC 3339.
+    /// Returns the status of an application that the fleet has accepted. `now` is in RFC 3339 format.
     pub(super) fn of(generation: i64, app: &AppView, replicas: &[ReplicaView], now: &str) -> Self {
         let is_ready = app.phase == AppPhase::Running;
         let ready = format!("{}/{}", app.replicas_ready + app.replicas_finished, app.replicas_wanted);
@@ -112,7 +112,7 @@ impl AppStatus {
         }
     }
 
-    /// Of one that is not taken as it is written.
+    /// Returns the status of an application whose spec was rejected.
     pub(super) fn refused(generation: i64, message: &str, now: &str) -> Self {
         Self {
             status: Standing::Error,
@@ -126,7 +126,8 @@ impl AppStatus {
         }
     }
 
-    /// Of one that was changed, or is to end, while the hub that serves it is not heard. The rest is as it was.
+    /// Returns the status of an application that was changed or deleted while its hub is unreachable. Other
+    /// fields keep their values.
     pub(super) fn waiting(before: Option<&Self>, generation: i64, message: &str, now: &str) -> Self {
         let accepted = condition("Accepted", false, "HubNotHeard", message, generation, now);
         let mut status = before.cloned().unwrap_or_else(|| Self::refused(0, message, now));
@@ -136,7 +137,8 @@ impl AppStatus {
         status
     }
 
-    /// Without the figures in what it tells people: ages and amounts change all the time.
+    /// Returns this status without the digits in its messages, for comparison: ages and amounts change all
+    /// the time.
     pub(super) fn gist(&self) -> Self {
         let mut gist = self.clone();
         let conditions = gist.conditions.iter_mut().map(|condition| &mut condition.message);
@@ -146,7 +148,7 @@ impl AppStatus {
         gist
     }
 
-    /// Conditions that have not changed keep the time since when they are so.
+    /// Keeps the transition time of each condition that has not changed since `before`.
     pub(super) fn since(mut self, before: Option<&Self>) -> Self {
         for condition in &mut self.conditions {
             let known = before
@@ -161,7 +163,7 @@ impl AppStatus {
     }
 }
 
-/// To two digits: every change is a write to the API server.
+/// Rounds down to two significant digits, because every change causes a write to the API server.
 fn coarse(energy: &EnergyView) -> EnergyView {
     let mut coarse = energy.clone();
     for used in &mut coarse.used {
@@ -171,7 +173,7 @@ fn coarse(energy: &EnergyView) -> EnergyView {
     coarse
 }
 
-/// The word that people read for a phase.
+/// Returns the serialized name of a phase.
 fn word(phase: &impl Serialize) -> String {
     serde_json::to_value(phase).ok().and_then(|word| Some(word.as_str()?.to_owned())).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! The learner's actor: it owns the learner, gives it what nodes have told, and publishes what comes of it.
+//! The learner's actor: feeds the learner the load summaries of nodes, and publishes the resulting models.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,15 +17,15 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::{Learner, LearnerConfig};
 
-/// Looks at the fleet in a step of load.
+/// Number of polls of the fleet per load step.
 const LOOKS_PER_STEP: u32 = 4;
 
-/// What the actor takes.
+/// Messages of the learner's actor.
 #[derive(Debug)]
 pub enum LearnerMessage {
-    /// Look, and do a slice of work.
+    /// Polls the fleet and does a slice of work.
     Tick,
-    /// Fail, to see what happens.
+    /// Panics, to test supervision.
     Panic,
 }
 
@@ -43,7 +43,7 @@ impl Actor for LearnerActor {
 
     async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<Self::State, ActorProcessingErr> {
         let kept = kept_model(&self.kept).unwrap_or_else(|why| {
-            // It is only advice: a new one will be trained.
+            // Models are only advisory, so continue: a new one will be trained.
             tracing::warn!(%why, "the model kept on disk is not used");
             None
         });
@@ -68,7 +68,7 @@ impl Actor for LearnerActor {
         for (node, fact) in &told {
             learner.dataset().take(*node, fact);
         }
-        // Arithmetic for a while: not on a thread that others wait for.
+        // Training is CPU-bound, so run it on a blocking thread.
         let (learner, news) = tokio::task::spawn_blocking(move || {
             let news = learner.work(wall_now(), seen);
             (learner, news)
@@ -84,7 +84,8 @@ impl Actor for LearnerActor {
 }
 
 impl LearnerActor {
-    /// Summaries of nodes, each in the node's own words, and the highest version of a model that any lead has heard of.
+    /// Returns the load summary that each node has published, and the highest model version known in the
+    /// fleet.
     fn look(&self) -> (Vec<(MemberId, LoadFact)>, u64) {
         self.member.commons.with_views(|views| {
             let nodes = views.iter().filter(|view| view.identity.cluster().is_some());
@@ -123,7 +124,7 @@ impl LearnerActor {
     }
 }
 
-/// The learner under supervision. It keeps its last model in `kept`.
+/// Returns the learner as a supervised child. It saves its latest model at the path `kept`.
 #[must_use]
 pub fn learner_child(
     config: LearnerConfig,
@@ -142,7 +143,7 @@ pub fn learner_child(
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
-            // A learner that is at work is asked again next time.
+            // If the learner is busy, this tick is dropped and the next one makes up for it.
             let _ = ticked.try_send(LearnerMessage::Tick);
         }
     });

@@ -1,4 +1,4 @@
-//! Examples for training: a past, as a node has told it, and what came after it.
+//! Training examples: a window of load that a node reported, and the load that followed it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,17 +6,17 @@ use codeco_actors::pdlc::outlook::Outlook;
 use codeco_protocol::gossip::{HORIZON, LoadFact, WINDOW};
 use codeco_protocol::ids::MemberId;
 
-/// Examples kept; the oldest go first. About 4 MiB.
+/// Maximum number of examples; the oldest are dropped first. About 4 MiB.
 pub(super) const EXAMPLES_MAX: usize = 20_000;
-/// Nodes whose summaries are taken.
+/// Maximum number of nodes whose summaries are used.
 const NODES_MAX: usize = 4_096;
 
 /// One example.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Example {
-    /// Where the forecast starts from.
+    /// The load history that the forecast starts from.
     pub past: Outlook,
-    /// What came.
+    /// The load that actually followed.
     pub actual: [f32; HORIZON],
 }
 
@@ -26,7 +26,7 @@ struct Node {
     pasts: VecDeque<(u64, [Outlook; 2])>,
 }
 
-/// See the module. Bounded.
+/// A bounded set of training examples, built from the load summaries of nodes.
 #[derive(Debug)]
 pub struct Dataset {
     step_ms: u32,
@@ -36,13 +36,13 @@ pub struct Dataset {
 }
 
 impl Dataset {
-    /// Without examples. Only summaries in steps of this length are taken.
+    /// Creates an empty set that accepts only summaries with this step length.
     #[must_use]
     pub fn new(step_ms: u32) -> Self {
         Self { step_ms, nodes: BTreeMap::new(), examples: VecDeque::new(), seen: 0 }
     }
 
-    /// Takes a summary. What is out of range, of another step, or not news is left out.
+    /// Adds a summary. It is ignored if it is out of range, has another step length, or is not new.
     pub fn take(&mut self, node: MemberId, fact: &LoadFact) {
         let full = self.nodes.len() >= NODES_MAX && !self.nodes.contains_key(&node);
         if full || fact.check().is_err() || fact.step_ms != self.step_ms {
@@ -76,24 +76,24 @@ impl Dataset {
         }
     }
 
-    /// Forgets the pasts of nodes that are gone; what they have taught stays.
+    /// Drops the histories of nodes that are gone. Their examples stay.
     pub fn retain_nodes(&mut self, is_there: impl Fn(MemberId) -> bool) {
         self.nodes.retain(|node, _| is_there(*node));
     }
 
-    /// Examples kept.
+    /// Returns the number of stored examples.
     #[must_use]
     pub fn len(&self) -> usize {
         self.examples.len()
     }
 
-    /// Whether there is none.
+    /// Returns `true` if there are no examples.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.examples.is_empty()
     }
 
-    /// Examples ever seen.
+    /// Returns the total number of examples ever added.
     #[must_use]
     pub fn seen(&self) -> u64 {
         self.seen
@@ -105,7 +105,8 @@ impl Dataset {
         self.nodes.len()
     }
 
-    /// For training, and the newest one in `one_in` for validation: what is validated on comes after what was trained on.
+    /// Splits the examples into a training set and a validation set. The latter is the newest `1 / one_in` of
+    /// them, so it follows the training set in time.
     #[must_use]
     pub fn split(&self, one_in: usize) -> (Vec<Example>, Vec<Example>) {
         let first = self.examples.len() - self.examples.len() / one_in.max(1);
@@ -114,7 +115,7 @@ impl Dataset {
     }
 }
 
-/// What came in the steps after `made`, as a window that ends with `newest` shows it.
+/// Returns the load in the steps after `made`, taken from a window that ends at step `newest`.
 fn came(now: &Outlook, made: u64, newest: u64) -> Option<[f32; HORIZON]> {
     let back = usize::try_from(newest.checked_sub(made + 1)?).ok()?;
     let first = (WINDOW - 1).checked_sub(back)?;

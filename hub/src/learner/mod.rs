@@ -20,30 +20,30 @@ pub use actor::{LearnerMessage, learner_child};
 pub use dataset::{Dataset, Example};
 pub use training::{Training, TrainingConfig};
 
-/// Examples before anything is trained.
+/// Minimum number of examples before training starts.
 pub const EXAMPLES_MIN: usize = 300;
-/// One in so many examples, the newest, is kept for validation.
+/// The newest examples, one in this many, are held out for validation.
 const VALIDATION_ONE_IN: usize = 5;
-/// Steps of training between two looks at the mailbox.
+/// Training steps between two checks of the mailbox.
 const SLICE: u32 = 10;
 
-/// How a learner works.
+/// Configuration of a learner.
 #[derive(Debug, Clone)]
 pub struct LearnerConfig {
     /// Length of a step of load, in milliseconds.
     pub step_ms: u32,
-    /// The loop.
+    /// Parameters of the training loop.
     pub training: TrainingConfig,
 }
 
-/// See the module.
+/// Collects examples and trains the forecaster, one slice of work at a time.
 #[derive(Debug)]
 pub struct Learner {
     config: LearnerConfig,
     dataset: Dataset,
     under_way: Option<UnderWay>,
     published: Option<ModelFact>,
-    /// Examples ever seen when the last training began.
+    /// Total number of examples ever added when the last training began.
     trained_at: u64,
     runs: u64,
     doing: String,
@@ -58,7 +58,8 @@ struct UnderWay {
 }
 
 impl Learner {
-    /// Nothing learned yet; `published` is what an earlier life of the hub has published.
+    /// Creates a learner without examples. `published` is the model that an earlier life of the hub
+    /// published.
     #[must_use]
     pub fn new(config: LearnerConfig, published: Option<ModelFact>) -> Self {
         let dataset = Dataset::new(config.step_ms);
@@ -66,7 +67,7 @@ impl Learner {
         Self { config, dataset, under_way: None, published, trained_at: 0, runs: 0, doing }
     }
 
-    /// What nodes have told.
+    /// Returns the examples collected from the nodes.
     pub fn dataset(&mut self) -> &mut Dataset {
         &mut self.dataset
     }
@@ -90,7 +91,7 @@ impl Learner {
     fn begin(&mut self) {
         let (have, seen) = (self.dataset.len(), self.dataset.seen());
         if have < EXAMPLES_MIN {
-            // Told in steps, so that it is not spread with every example.
+            // Round the count, so that the status is not gossiped again for every example.
             let told = have / 50 * 50;
             self.doing = format!("collects: more than {told} of {EXAMPLES_MIN} examples");
             return;
@@ -111,7 +112,7 @@ impl Learner {
         self.under_way = Some(UnderWay { training, validation, windows, nodes });
     }
 
-    /// What came of a training. Nothing is published that is worse, on the same examples, than what already is.
+    /// Finishes a training run. Returns its model only if that beats the published one on the same examples.
     fn conclude(&mut self, now: WallTime, version: u64, done: UnderWay) -> Option<ModelFact> {
         let UnderWay { training, validation, windows, nodes } = done;
         let Some(model) = training.finish() else {
@@ -144,7 +145,7 @@ impl Learner {
         })
     }
 
-    /// What it does now, without weights.
+    /// Returns the learner's current status, as a model fact without weights.
     #[must_use]
     pub fn status(&self) -> ModelFact {
         let empty = ModelFact {
@@ -162,14 +163,14 @@ impl Learner {
         ModelFact { artefact: Vec::new(), checksum: 0, doing: self.doing.clone(), ..last }
     }
 
-    /// What was published last.
+    /// Returns the most recently published model.
     #[must_use]
     pub fn published(&self) -> Option<&ModelFact> {
         self.published.as_ref()
     }
 }
 
-/// Mean losses of a model and of each baseline that is known for all `examples`.
+/// Returns the mean loss of a model, and of each baseline that is defined for all `examples`.
 #[must_use]
 pub fn judged(model: &Forecaster, examples: &[Example]) -> (f64, [Option<f64>; BASELINES.len()]) {
     #[allow(clippy::cast_precision_loss)]

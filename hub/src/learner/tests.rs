@@ -5,7 +5,7 @@ use super::*;
 
 const STEP_MS: u32 = 1_000;
 
-/// A load that comes and goes every sixteen steps, with a little noise.
+/// A periodic load with a period of sixteen steps and a little noise.
 fn load(node: u64, step: u64) -> u16 {
     let phase = ((step + 5 * node) % 16) as f64 / 16.0;
     let noise = (step.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ node.wrapping_mul(0xD6E8_FEB8_6659_FD93)) >> 58;
@@ -68,7 +68,7 @@ fn dataset_takes_only_what_is_news_and_sound_and_stays_bounded() {
         dataset.take(MemberId(3), &lying);
     }
     assert_eq!((dataset.len(), dataset.nodes()), (2 * (30 - HORIZON), 1));
-    // After a gap longer than a window shows, nothing is made up.
+    // A gap longer than the window produces no examples.
     let before = dataset.len();
     dataset.take(MemberId(1), &fact(1, 1_100));
     assert_eq!(dataset.len(), before);

@@ -1,7 +1,8 @@
 //! The training loop: pinball loss of two quantiles, gradients by burn, steps by Adam with decoupled weight decay
 //! (Loshchilov and Hutter, «Decoupled weight decay regularization», 2019).
 //!
-//! Weights live in plain vectors between steps: nothing of a step's graph outlives it, so that long training does not grow.
+//! Weights are stored in plain vectors between steps. No part of a step's graph outlives it, so memory does
+//! not grow during long training.
 
 use std::sync::Arc;
 
@@ -18,23 +19,23 @@ use super::judged;
 /// Shapes of the trained parts, in the order of [`PARTS`]; the calibration is not trained.
 const SHAPES: [[usize; 2]; 5] =
     [[INPUTS, OUTPUTS], [1, OUTPUTS], [INPUTS, HIDDEN], [1, HIDDEN], [HIDDEN, OUTPUTS]];
-/// Examples on which progress is measured, at most.
+/// Maximum number of examples on which progress is measured.
 const PROBE_MAX: usize = 600;
-/// Looks at the validation in one training.
+/// Number of validations during one training run.
 const LOOKS: u32 = 12;
 
-/// How to train.
+/// Hyperparameters of training.
 #[derive(Debug, Clone)]
 pub struct TrainingConfig {
     /// Seed of initial weights and of batches.
     pub seed: u64,
-    /// Steps in all.
+    /// Total number of steps.
     pub steps: u32,
-    /// Examples in a step.
+    /// Examples per step.
     pub batch: usize,
-    /// Rate at the start; it falls to a tenth along a cosine.
+    /// Initial learning rate; it falls to a tenth along a cosine.
     pub rate: f32,
-    /// Weight decay: what makes the linear part a ridge regression.
+    /// Weight decay, which makes the linear part a ridge regression.
     pub decay: f32,
 }
 
@@ -59,7 +60,7 @@ pub struct Training {
 }
 
 impl Training {
-    /// On these examples; on `validation` the best moment is picked and the P95 calibrated.
+    /// Starts training on `train`. `validation` is used to pick the best weights and to calibrate the P95.
     #[must_use]
     pub fn new(config: TrainingConfig, train: &[Example], validation: Arc<[Example]>) -> Self {
         let mut rng = fastrand::Rng::with_seed(config.seed);
@@ -84,7 +85,7 @@ impl Training {
         }
     }
 
-    /// Does up to `steps` steps. Returns whether all are done.
+    /// Runs up to `steps` steps. Returns `true` if training is complete.
     pub fn run(&mut self, steps: u32) -> bool {
         let look = (self.config.steps / LOOKS).max(1);
         for _ in 0..steps {
@@ -155,7 +156,7 @@ impl Training {
         }
     }
 
-    /// Remembers the weights that do best on what was not trained on.
+    /// Evaluates the current weights on the validation set, and keeps them if they are the best so far.
     fn look(&mut self) {
         let Some(model) = model(&self.parts, &[0.0; HORIZON]) else { return };
         let stride = self.validation.len().div_ceil(PROBE_MAX).max(1);
@@ -166,7 +167,8 @@ impl Training {
         }
     }
 
-    /// The model: the best weights seen, its P95 moved to where 95 % of the validation lies. `None` if there are none.
+    /// Returns the model with the best weights, its P95 calibrated to cover 95 % of the validation set.
+    /// `None` if no weights were valid.
     #[must_use]
     pub fn finish(self) -> Option<Forecaster> {
         let (_, parts) = self.best?;
@@ -179,7 +181,8 @@ impl Training {
                 list.push((example.actual[h] - forecast.p95[h]) / scale);
             }
         }
-        // One rank more than the sample's own quantile: few examples must not promise too much.
+        // Use one rank above the sample quantile, so that a small sample does not make the P95 too
+        // optimistic.
         #[allow(clippy::cast_precision_loss)]
         let rank = |list: &Vec<f32>| 0.95 * (1.0 + 1.0 / list.len().max(1) as f32);
         model(&parts, &above.map(|list| quantile(&list, rank(&list))))
@@ -195,7 +198,7 @@ fn pinball(q: f32, actual: Tensor<2>, forecast: Tensor<2>) -> Tensor<1> {
     (relu(above.clone()).mul_scalar(q) + relu(-above).mul_scalar(1.0 - q)).mean()
 }
 
-/// What came, free of level and scale, as the model sees it.
+/// Returns the training target: the actual load, normalised for level and scale.
 fn target(example: &Example) -> [f32; HORIZON] {
     let (level, scale) = (example.past.ewma(), example.past.scale());
     example.actual.map(|value| (value - level) / scale)

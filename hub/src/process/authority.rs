@@ -1,9 +1,11 @@
-//! The hub as authority: it certifies, revokes, and hands over to a successor.
+//! The hub's certificate authority: issuing, revocation, and hand-over to a successor.
 //!
-//! A hand-over takes three steps, and each waits until every member is known to have followed the one before: the new
-//! authority is *made known* (both are trusted, the old one issues), then it *issues* (every member gets a new
-//! certificate), then the old one is *dropped*. So no connection is lost, and nobody is left behind unseen: who does not
-//! follow is named, and holds the hand-over up until it comes back or is revoked.
+//! A hand-over has three steps, and each waits until every member has followed the previous one. First the
+//! new authority is *announced*: both are trusted, and the old one issues. Then the new one *issues*, and
+//! every member gets a new certificate. Finally the old one is *dropped*.
+//!
+//! So no connection is lost, and no member is silently left behind. A member that does not follow is listed,
+//! and blocks the hand-over until it comes back or is revoked.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,12 +31,12 @@ const NEXT_FILE: &str = "next.pem";
 const FORMER_FILE: &str = "former.pem";
 const TRUST_FILE: &str = "trust.bin";
 const BOOK_FILE: &str = "members.json";
-/// Longest book read.
+/// Maximum size of the file of certified members.
 const BOOK_LEN_MAX: u64 = 16 << 20;
-/// Members remembered at most. One more is certified and not remembered.
+/// Maximum number of certified members on record. Further members are certified but not recorded.
 const BOOK_MAX: usize = 20_000;
 
-/// Who is entitled to be made an issuer.
+/// Returns `true` if a member may receive an issuer certificate for its cluster.
 pub(super) type Entitled = Arc<dyn Fn(&Identity) -> bool + Send + Sync>;
 
 struct Inner {
@@ -44,7 +46,7 @@ struct Inner {
     book: BTreeMap<MemberId, Certified>,
 }
 
-/// See the module.
+/// The hub's certificate authority, with its trust list and its record of certified members.
 pub(super) struct Authority {
     folder: PathBuf,
     registrar: Registrar,
@@ -74,7 +76,7 @@ fn remove(path: &Path) -> Result<(), String> {
 }
 
 impl Authority {
-    /// Reads everything of the authority's folder; what a crash left half done is finished.
+    /// Loads the authority's folder, and completes any step that a crash interrupted.
     pub(super) fn open(
         config: &HubConfig,
         ca: Arc<Ca>,
@@ -87,7 +89,8 @@ impl Authority {
             .map_err(|e| HubError::Tls(e.to_string()))?;
         let trust_path = folder.join(TRUST_FILE);
         let former = load(&folder.join(FORMER_FILE))?;
-        // Written before the list: a list that only the successor has signed is read through its eyes.
+        // `ca.pem` is replaced before any list that only the successor signs is written, so the loaded
+        // authority can verify the list.
         trust.load(&trust_path).map_err(|e| state(&trust_path, e.to_string()))?;
         let (mut ca, mut next) = (ca, load(&folder.join(NEXT_FILE))?);
         if let Some(successor) = next.take_if(|next| next.key_hash() == trust.active()) {
@@ -130,7 +133,7 @@ impl Authority {
         Arc::clone(&self.inner().ca)
     }
 
-    /// Certificates of all authorities trusted, PEM.
+    /// Returns the certificates of all trusted authorities, in PEM.
     pub(super) fn pem(&self) -> String {
         self.trust.list().roots.iter().map(|der| certificate_pem(der)).collect()
     }
@@ -139,7 +142,7 @@ impl Authority {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Remembers whom it has certified; on disk when this returns.
+    /// Records a certified member and persists the record.
     fn remember(&self, identity: &Identity, not_after: WallTime) -> Result<(), String> {
         let mut inner = self.inner();
         if inner.book.len() >= BOOK_MAX && !inner.book.contains_key(&identity.id) {
@@ -182,7 +185,7 @@ impl Authority {
         })
     }
 
-    /// Signs and keeps what `change` makes of the list, and goes by it.
+    /// Applies `change` to the trust list, then signs, persists and adopts the new list.
     fn announce(&self, inner: &Inner, change: impl FnOnce(&mut TrustList)) -> Result<(), String> {
         let mut list = self.trust.list();
         list.version += 1;
@@ -196,7 +199,8 @@ impl Authority {
         self.trust.adopt(&signed).map(drop).map_err(|e| e.to_string())
     }
 
-    /// Takes the next step of a hand-over, if everybody has followed the last one. Says what it did.
+    /// Takes the next step of a hand-over if every member has followed the previous one. Returns a
+    /// description of the step.
     pub(super) fn step(
         &self,
         standings: &BTreeMap<MemberId, Standing>,
@@ -235,7 +239,8 @@ impl Authority {
                 self.write_book(&inner)?;
                 self.announce(&inner, |list| {
                     list.roots = vec![root];
-                    // The successor has issued nothing to them.
+                    // The successor has issued no certificates to revoked members, so their revocations are
+                    // obsolete.
                     list.revoked.clear();
                 })?;
                 inner.former = None;
@@ -264,7 +269,7 @@ impl CertAuthority for Authority {
                 "{REVOCATIONS_MAX} revocations are listed, which is the limit: `codeco ca rotate` begins a new list"
             ));
         }
-        // Or its holder would join again with the token that made it a member.
+        // Otherwise the revoked member could rejoin with its original join token.
         let at = self.clock.now();
         self.registrar.with_book(|book| book.forget_bearers(at)).map_err(|e| e.to_string())?;
         self.announce(&inner, |list| list.revoked.push(Revocation { what, at }))?;
@@ -314,7 +319,7 @@ impl CertAuthority for Authority {
 #[async_trait]
 impl RenewHandler for Authority {
     async fn renew(&self, asker: Asker, request: RenewRequest) -> Result<RenewGrant, String> {
-        // Small files, rarely written: a member gets a certificate every sixteen hours.
+        // Blocking is acceptable: the files are small, and a member renews only every sixteen hours.
         tokio::task::block_in_place(|| self.certify(asker.identity(), &request))
     }
 }
@@ -407,7 +412,7 @@ mod tests {
         let authority = open(folder.path());
         assert_eq!((authority.handover(), authority.ca().key_hash()), (Handover::Reissuing, new));
         standings.insert(MemberId(1), standing(2, new));
-        // The other one is not coming back.
+        // The second member is not coming back.
         assert!(authority.revoke(Revoked::Member(MemberId(2))).unwrap());
         assert!(authority.certify(&node(2), &request(false)).unwrap_err().contains("revoked"));
         assert!(authority.step(&standings).unwrap().is_some());
@@ -443,7 +448,7 @@ mod tests {
         authority.step(&BTreeMap::new()).unwrap();
         let new = authority.ca();
         let ca_folder = folder.path().join("ca");
-        // As if it had died right after the list was written.
+        // Simulate a crash right after the list was written.
         new.save(&ca_folder.join(NEXT_FILE)).unwrap();
         old.save(&ca_folder.join(CA_FILE)).unwrap();
         let authority = open(folder.path());

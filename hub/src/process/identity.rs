@@ -17,7 +17,7 @@ use super::options::HubConfig;
 /// Name of the token made at the first start.
 const ADMIN: &str = "bootstrap-admin";
 
-/// How to reach the API as the first administrator: `codeco context import FILE` takes it.
+/// API credentials of the first administrator, in the format that `codeco context import FILE` reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminAccess {
     /// Address of the API.
@@ -31,7 +31,7 @@ pub struct AdminAccess {
 /// File name of [`AdminAccess`] within the hub's state.
 pub const ADMIN_FILE: &str = "admin.json";
 
-/// The text of [`AdminAccess`], from the state of a hub that has run.
+/// Reads the text of [`AdminAccess`] from the state folder of a hub that has run before.
 ///
 /// # Errors
 /// [`HubError::State`].
@@ -49,7 +49,8 @@ pub(super) struct HubIdentity {
     pub(super) authority: Arc<Authority>,
 }
 
-/// Loads the authority and the hub's identity, or makes them. The hub's own certificate is issued anew at each start.
+/// Loads or creates the authority and the hub's identity. The hub's own certificate is reissued at each
+/// start.
 pub(super) fn establish(config: &HubConfig, clock: &TrustClock) -> Result<HubIdentity, HubError> {
     let state = |path: &Path, e: std::io::Error| HubError::State { path: path.into(), detail: e.to_string() };
     std::fs::create_dir_all(&config.ca).map_err(|e| state(&config.ca, e))?;
@@ -96,7 +97,7 @@ fn issue(
     Ok(Credentials::new(key, &issued.der, ca.certificate())?)
 }
 
-/// A fresh certificate for the hub itself.
+/// Issues a fresh certificate for the hub itself.
 pub(super) fn renew_own(
     config: &HubConfig,
     authority: &Authority,
@@ -109,7 +110,7 @@ pub(super) fn renew_own(
     Ok(credentials)
 }
 
-/// The first administrator's token, made once; the address in its file is kept right.
+/// Creates the first administrator's token if needed, and keeps the address in its file up to date.
 pub(super) fn admin_access(
     config: &HubConfig,
     tokens: &ApiTokens,
@@ -136,7 +137,7 @@ pub(super) fn admin_access(
     Ok(path)
 }
 
-/// Keeps the authorities in the first administrator's file right, while one hands over to another.
+/// Updates the authorities in the first administrator's file during a hand-over.
 pub(super) fn refresh_access(config: &HubConfig, ca_pem: &str) -> Result<(), String> {
     let path = config.state.join(ADMIN_FILE);
     let bytes = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;

@@ -1,4 +1,4 @@
-//! What the hub answers to members: fresh certificates for the identity they have proven.
+//! The hub's answers to inspection requests of members: certificate renewal and lists of applications.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The hub's process: its tree of actors, its start and its end.
+//! The hub's process: its supervision tree, startup and shutdown.
 
 mod authority;
 mod identity;
@@ -45,61 +45,61 @@ use authority::Authority;
 pub use identity::{ADMIN_FILE, AdminAccess, read_access};
 pub use options::{HubConfig, HubOptions};
 
-/// Why the hub cannot run.
+/// Failure to start the hub.
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
-    /// Its state folder.
+    /// The state folder is not usable.
     #[error("state {path}: {detail}")]
     State {
         /// The file or folder.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
-    /// Its authority.
+    /// The authority could not be loaded or created.
     #[error(transparent)]
     Ca(#[from] CaError),
-    /// Its certificate.
+    /// The hub's certificate could not be issued.
     #[error(transparent)]
     Issue(#[from] IssueError),
-    /// Its key.
+    /// The hub's key could not be loaded or created.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// What is on disk.
+    /// The hub's credentials could not be loaded or saved.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// Its book of join tokens.
+    /// The store of join tokens is not usable.
     #[error(transparent)]
     Tokens(#[from] TokenBookError),
-    /// Its API tokens.
+    /// The store of API tokens is not usable.
     #[error(transparent)]
     ApiTokens(#[from] ApiTokensError),
-    /// The cluster whose applications it serves.
+    /// No client could be created for the Kubernetes cluster that it serves.
     #[error(transparent)]
     Kubernetes(#[from] crate::kubernetes::KubernetesError),
-    /// Its place in the fabric.
+    /// The member's endpoint or sessions could not be started.
     #[error(transparent)]
     Member(#[from] MemberError),
-    /// An address.
+    /// A TCP address could not be bound.
     #[error("cannot listen on {address} for {what}: {source}")]
     Listen {
         /// The address.
         address: std::net::SocketAddr,
-        /// What for.
+        /// The purpose of the listener.
         what: &'static str,
-        /// What the system said.
+        /// The system's error.
         source: std::io::Error,
     },
-    /// TLS of the API.
+    /// TLS for the API could not be set up.
     #[error("the API's TLS cannot be set up: {0}")]
     Tls(String),
-    /// Its root supervisor.
+    /// The root supervisor could not be started.
     #[error("the supervision tree was not started: {0}")]
     Tree(String),
 }
 
-/// Runs the hub until `shutdown` resolves, then ends it in order. Boxed at both ends, so that it is compiled here and not
-/// once more in every program that runs it.
+/// Runs the hub until `shutdown` resolves, then shuts it down cleanly. Both futures are boxed so that the hub
+/// is compiled here and not again in every program that runs it.
 ///
 /// # Errors
 /// [`HubError`] if it cannot start.
@@ -142,7 +142,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
 
     {
         let member = Arc::clone(&member);
-        // Set once: this is the only place.
+        // Cannot fail: this is the only place that sets the value.
         let _ = authority.entitled.set(Arc::new(move |who| watch::leads_its_cluster(&member.commons, who)));
     }
     let keys = Keys {
@@ -182,11 +182,11 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     shutdown.await;
 
     tracing::info!("hub stops");
-    // Requests under way end first, then the actors they ask.
+    // Finish the requests in flight first, then stop the actors that serve them.
     let _ = stop.send(true);
     let _ = tokio::time::timeout(Duration::from_secs(2), api_server).await;
     if let Some(serving) = serving {
-        // It gives its Lease back, without which the next hub waits until that is over.
+        // Let the controller release its Lease, or the next hub would have to wait for it to expire.
         let _ = tokio::time::timeout(Duration::from_secs(1), serving).await;
     }
     root.stop().await;
@@ -196,7 +196,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
 }
 
 async fn until(mut stopped: tokio::sync::watch::Receiver<bool>) {
-    // A dropped sender means the same.
+    // A dropped sender also means stop.
     let _ = stopped.wait_for(|stop| *stop).await;
 }
 
@@ -204,7 +204,7 @@ async fn listen(address: std::net::SocketAddr, what: &'static str) -> Result<Tcp
     TcpListener::bind(address).await.map_err(|source| HubError::Listen { address, what, source })
 }
 
-/// One hub per state folder. The lock goes with the process.
+/// Locks the state folder so that only one hub uses it. The lock is released when the process ends.
 fn lock_state(path: &Path) -> Result<File, HubError> {
     let state = |detail: String| HubError::State { path: path.to_owned(), detail };
     std::fs::create_dir_all(path).map_err(|e| state(e.to_string()))?;
@@ -221,7 +221,8 @@ struct Tree {
     faults: Faults,
 }
 
-/// Puts the tree together: links, identity, and ACM with the home of applications and its view of clusters.
+/// Builds the supervision tree: links, identity, and ACM with the home of applications and its view of
+/// clusters.
 fn plant(
     config: &HubConfig,
     member: &Arc<Member>,
@@ -292,7 +293,7 @@ fn plant(
         own: member.commons.own.clone(),
         links: links_ref,
     };
-    // Set once: this is the only tree of this process.
+    // Cannot fail: this process builds only one tree.
     let _ = member.commons.inspector.set(Arc::new(inspector));
     let (tokens, _) = tokens_child(member, tokens, policy);
     let acm = supervisor("acm", vec![home, clusters, tokens]);
@@ -308,7 +309,7 @@ struct Keys {
     slot: Arc<CredentialsSlot>,
     clock: TrustClock,
     time: ClockNote,
-    /// Version of the list that the administrator's file follows.
+    /// Version of the trust list last written to the administrator's file.
     told: AtomicU64,
 }
 

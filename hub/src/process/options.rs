@@ -13,7 +13,7 @@ use codeco_protocol::ids::HubName;
 use codeco_transport::identity::TrustDomain;
 use serde::{Deserialize, Serialize};
 
-/// Options of the hub. Flags win over the environment, the environment over the file.
+/// Options of the hub. Flags override environment variables, which override the file.
 #[derive(Debug, Clone, Default, PartialEq, Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub struct HubOptions {
@@ -21,18 +21,20 @@ pub struct HubOptions {
     #[arg(long, env = "CODECO_HUB_CONFIG")]
     #[serde(skip)]
     pub config: Option<PathBuf>,
-    /// Print the configuration that results, and exit.
+    /// Print the effective configuration and exit.
     #[arg(long)]
     #[serde(skip)]
     pub print_config: bool,
-    /// Print how to reach the API as the first administrator, a secret, and exit: for `codeco context import -`.
+    /// Print the first administrator's API credentials and exit. The output is secret; pipe it to
+    /// `codeco context import -`.
     #[arg(long)]
     #[serde(skip)]
     pub print_access: bool,
-    /// Folder for everything the hub keeps [default: /var/lib/codeco/hub].
+    /// Folder for the hub's persistent state [default: /var/lib/codeco/hub].
     #[arg(long, env = "CODECO_STATE")]
     pub state: Option<PathBuf>,
-    /// Folder of the certificate authority, apart from the hub's state [default: STATE/ca].
+    /// Folder of the certificate authority, which can be kept separate from the hub's state [default:
+    /// STATE/ca].
     #[arg(long, env = "CODECO_CA")]
     pub ca: Option<PathBuf>,
     /// Name of this hub [default: the host's name].
@@ -47,36 +49,38 @@ pub struct HubOptions {
     /// TCP address of /healthz, /readyz and /metrics [default: 127.0.0.1:7301].
     #[arg(long, env = "CODECO_HTTP")]
     pub http: Option<SocketAddr>,
-    /// Name of the trust domain; only used when the authority is made [default: codeco.local].
+    /// Name of the trust domain; only used when the authority is created [default: codeco.local].
     #[arg(long, env = "CODECO_TRUST_DOMAIN")]
     pub trust_domain: Option<String>,
-    /// How long certificates live, in hours [default: 24].
+    /// Lifetime of certificates, in hours [default: 24].
     #[arg(long, env = "CODECO_CERTIFICATE_HOURS")]
     pub certificate_hours: Option<u64>,
-    /// The same in seconds, for drills; wins over the hours.
+    /// Lifetime of certificates in seconds, for drills; overrides --certificate-hours.
     #[arg(long, env = "CODECO_CERTIFICATE_SECONDS")]
     pub certificate_seconds: Option<u64>,
-    /// How long the leads of clusters may certify their own nodes without hearing from a hub, in days [default: 365].
+    /// Number of days for which the lead of a cluster may certify its own nodes without contact to a hub
+    /// [default: 365].
     #[arg(long, env = "CODECO_ISSUER_DAYS")]
     pub issuer_days: Option<u64>,
-    /// How members observe each other: `lan` notices a loss fast, `metered` sends few bytes; the same on all members of
-    /// a cluster [default: lan].
+    /// Failure detection profile: `lan` detects failures quickly, `metered` uses little traffic. Must be the
+    /// same on all members of a cluster [default: lan].
     #[arg(long, env = "CODECO_PROFILE")]
     pub profile: Option<MembershipProfile>,
-    /// Whether this hub trains models: `off`, or anything else [default: on].
+    /// Model training on this hub: `off` disables it, any other mode enables it [default: on].
     #[arg(long, env = "CODECO_LEARNING")]
     pub learning: Option<Learning>,
-    /// Length of a step of load, in milliseconds, a multiple of 60; the same on all members [default: 300000].
+    /// Length of a load step in milliseconds. Must be a multiple of 60 and the same on all members [default:
+    /// 300000].
     #[arg(long, env = "CODECO_LOAD_STEP_MS")]
     pub load_step_ms: Option<u32>,
-    /// Serve the applications (`CodecoApp`) of the Kubernetes cluster that this file names; `in-cluster` is that of the hub's
-    /// own pod [default: none].
+    /// Serve the applications (`CodecoApp`) of the Kubernetes cluster in this kubeconfig file; `in-cluster`
+    /// selects the cluster of the hub's own pod [default: none].
     #[arg(long, env = "CODECO_KUBECONFIG", value_name = "FILE")]
     pub kubeconfig: Option<String>,
-    /// `--log`, as the file has it.
+    /// The value of `--log` in the configuration file.
     #[arg(skip)]
     pub log: Option<String>,
-    /// `--log-format`, as the file has it.
+    /// The value of `--log-format` in the configuration file.
     #[arg(skip)]
     pub log_format: Option<LogFormat>,
     /// Allow faults to be injected.
@@ -84,10 +88,10 @@ pub struct HubOptions {
     pub faults: bool,
 }
 
-/// What the hub runs with.
+/// The validated configuration of the hub.
 #[derive(Debug, Clone)]
 pub struct HubConfig {
-    /// Folder for everything the hub keeps.
+    /// Folder for the hub's persistent state.
     pub state: PathBuf,
     /// Folder of the authority.
     pub ca: PathBuf,
@@ -101,24 +105,24 @@ pub struct HubConfig {
     pub http: SocketAddr,
     /// Trust domain of a new authority.
     pub trust_domain: TrustDomain,
-    /// Life of certificates.
+    /// Lifetime of certificates.
     pub certificate_life: Duration,
-    /// Life of the certificates with which leads certify their clusters' nodes.
+    /// Lifetime of the certificates with which leads certify their clusters' nodes.
     pub issuer_life: Duration,
-    /// How members observe each other.
+    /// Configuration of failure detection.
     pub membership: RingConfig,
-    /// Whether this hub trains models.
+    /// The learning mode; the hub trains models unless it is off.
     pub learning: Learning,
-    /// Length of a step of load, in milliseconds.
+    /// Length of a load step, in milliseconds.
     pub load_step_ms: u32,
-    /// Whose `CodecoApp`s are served.
+    /// Kubeconfig of the cluster whose `CodecoApp`s are served.
     pub kubeconfig: Option<String>,
-    /// Whether faults may be injected.
+    /// True if faults may be injected.
     pub faults: bool,
 }
 
 impl HubOptions {
-    /// Reads the file and puts the layers together.
+    /// Reads the configuration file and merges it with flags and environment.
     ///
     /// # Errors
     /// [`ConfigError`].
@@ -133,7 +137,7 @@ impl HubOptions {
     /// Checks every value and fills in the defaults.
     ///
     /// # Errors
-    /// [`ConfigError`] names the option, what was found, and what was expected.
+    /// [`ConfigError`] names the option, the value found and the values expected.
     pub fn resolve(&self) -> Result<HubConfig, ConfigError> {
         let hostname = || rustix_hostname().unwrap_or_else(|| "hub".into());
         let name = self.name.clone().unwrap_or_else(hostname);

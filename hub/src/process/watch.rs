@@ -1,4 +1,4 @@
-//! The hub's eye on the fleet.
+//! The hub's observer of fleet membership: turns changes of liveness into events.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ impl Watcher for HubWatcher {
 
     fn peers_known(&self, _: Vec<SocketAddr>) {}
 }
-/// Whether a member is the lead of its cluster, as far as this hub has heard: it describes the cluster, under a term of
-/// its own, and nobody else does under a higher one.
+/// Returns `true` if the hub's views show a member as the lead of its cluster: it describes the cluster under
+/// its own term, and no other member does so under a higher one.
 pub(super) fn leads_its_cluster(commons: &codeco_actors::fabric::Commons, who: &Identity) -> bool {
     let Some(cluster) = who.cluster() else { return false };
     commons.with_views(|views| {

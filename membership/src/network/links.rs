@@ -1,43 +1,44 @@
-//! One link: round trip, jitter and loss from what QUIC counts on its path, and whether it is up from what the
-//! membership's probes say.
+//! Statistics of one link: round trip, jitter and loss from QUIC's path counters, and state from the
+//! membership's probes.
 //!
-//! QUIC tells a smoothed round trip only (RFC 9002 §5.3: `smoothed = 7/8 · smoothed + 1/8 · sample`). What has come
-//! between two looks follows from the two smoothed values: of one acknowledgement the sample itself, of several their
-//! weighted mean. Jitter is the mean difference of consecutive ones (RFC 3550 §6.4.1), and that of means is scaled to what
-//! single samples would differ by if they were independent. So smoothing does not hide it.
+//! QUIC reports only a smoothed round trip (RFC 9002 §5.3: `smoothed = 7/8 · smoothed + 1/8 · sample`). The
+//! raw value between two readings is recovered from the two smoothed values: it is the sample itself after
+//! one acknowledgement, and a weighted mean after several. Jitter is the mean difference of consecutive
+//! samples (RFC 3550 §6.4.1). Differences of means are scaled up to those of independent single samples, so
+//! smoothing does not hide jitter.
 
 use codeco_protocol::path::PathSample;
 use codeco_protocol::units::{BootTime, Micros};
 
 use crate::Liveness;
 
-/// Half of the time over which the least round trip is taken.
+/// Half of the window over which the minimum round trip is taken.
 const WINDOW: Micros = Micros::from_secs(30);
-/// A difference between two samples counts for one part in so many of the jitter.
+/// Inverse of the weight of a new difference in the moving average of the jitter.
 const JITTER_PART: f64 = 8.0;
-/// What is kept of the smoothed round trip at each sample (RFC 9002 §5.3).
+/// Weight of the old value in QUIC's smoothed round trip (RFC 9002 §5.3).
 const SMOOTHING: f64 = 7.0 / 8.0;
-/// Acknowledgements between two looks of which more tell nothing more.
+/// Acknowledgements between two readings beyond which more add no information.
 const ANSWERS_MAX: u64 = 64;
-/// What is kept, from look to look, of the packets that loss is a share of.
+/// Decay factor, per reading, of the packet counts from which loss is computed.
 const LOSS_MEMORY: f64 = 0.98;
-/// Packets without which loss is not told.
+/// Minimum number of sent packets before loss is reported.
 const LOSS_PACKETS_MIN: f64 = 10.0;
 
-/// How a link is.
+/// The state of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkState {
-    /// Its member answers.
+    /// The peer answers.
     Up,
-    /// An answer is missing.
+    /// The peer has missed an answer.
     Silent,
-    /// Its member is believed dead.
+    /// The peer is assumed dead.
     Down,
-    /// No connection is kept: what was measured is the past.
+    /// There is no connection, so the measurements are stale.
     Idle,
 }
 
-/// What is known of one link.
+/// The measurements of one link.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Link {
     state: LinkState,
@@ -53,27 +54,28 @@ pub struct Link {
     last_probe: Option<BootTime>,
 }
 
-/// The mean of the round trips behind the acknowledgements between two looks.
+/// The mean round trip of the acknowledgements between two readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Sample {
     mean_ns: f64,
-    /// Of how many equal samples the mean varies as much.
+    /// Effective sample size: the number of equally weighted samples whose mean has the same variance.
     worth: f64,
 }
 
 impl Sample {
-    /// What has moved the smoothed round trip from `before` to `after` by so many acknowledgements.
+    /// Recovers the mean sample that moved the smoothed round trip from `before` to `after` in `answers`
+    /// acknowledgements.
     #[allow(clippy::cast_precision_loss)]
     fn of(before: u64, after: u64, answers: u64) -> Self {
         let answers = i32::try_from(answers.min(ANSWERS_MAX)).unwrap_or(1);
-        // The newest counts one part of eight, each older one seven eighths of the one after it.
+        // The newest sample has weight 1/8, and each older one 7/8 of the weight of its successor.
         let kept = SMOOTHING.powi(answers);
         let mean_ns = ((after as f64 - before as f64 * kept) / (1.0 - kept)).max(0.0);
         let worth = (1.0 - kept).powi(2) * (1.0 + SMOOTHING) / ((1.0 - SMOOTHING) * (1.0 - kept * kept));
         Self { mean_ns, worth }
     }
 
-    /// By how much single samples would differ.
+    /// Returns the difference of two means, scaled to the difference expected of single samples.
     fn differs(self, other: Self) -> f64 {
         (self.mean_ns - other.mean_ns).abs() * (2.0 / (1.0 / self.worth + 1.0 / other.worth)).sqrt()
     }
@@ -84,7 +86,7 @@ impl Sample {
     }
 }
 
-/// The least of the last half minute and of the one before.
+/// The minimum over the current half minute and the previous one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Least {
     now: Option<u64>,
@@ -124,25 +126,26 @@ impl Link {
         }
     }
 
-    /// How it is.
+    /// Returns the state of the link.
     #[must_use]
     pub fn state(&self) -> LinkState {
         self.state
     }
 
-    /// When it was last measured.
+    /// Returns the time of the last measurement.
     #[must_use]
     pub fn measured(&self) -> Option<BootTime> {
         self.measured
     }
 
-    /// Smoothed round trip; `None` while nothing comes back: a failed probe is a failure, not a round trip.
+    /// Returns the smoothed round trip; `None` if the link is unmeasured or down, since a failed probe is not
+    /// a round trip.
     #[must_use]
     pub fn round_trip(&self) -> Option<Micros> {
         self.tells().then_some(Micros(self.smoothed_ns / 1_000))
     }
 
-    /// Least round trip of the last half minute to minute.
+    /// Returns the minimum round trip of the last 30 to 60 seconds.
     #[must_use]
     pub fn least(&self) -> Option<Micros> {
         self.least.get().filter(|_| self.tells()).map(|ns| Micros(ns / 1_000))
@@ -155,7 +158,8 @@ impl Link {
         self.jitter_ns.filter(|_| self.tells()).map(|ns| Micros((ns / 1_000.0) as u64))
     }
 
-    /// Share of packets lost, of the last minute or so; `None` before enough were sent to tell.
+    /// Returns the share of packets lost in about the last minute; `None` until enough packets have been
+    /// sent.
     #[must_use]
     pub fn loss(&self) -> Option<f64> {
         (self.sent >= LOSS_PACKETS_MIN).then(|| (self.lost / self.sent).clamp(0.0, 1.0))
@@ -167,17 +171,17 @@ impl Link {
         self.last.filter(|_| self.tells()).map(|sample| sample.mtu)
     }
 
-    /// Probes of our own over the present connection.
+    /// Returns the number of own probes sent over the current connection.
     pub(super) fn probes(&self) -> u32 {
         self.probes
     }
 
-    /// When the last of them was sent.
+    /// Returns the time of the last own probe.
     pub(super) fn last_probe(&self) -> Option<BootTime> {
         self.last_probe
     }
 
-    /// A probe is sent.
+    /// Records that a probe was sent.
     pub(super) fn note_probe(&mut self, now: BootTime) {
         self.probes = self.probes.saturating_add(1);
         self.last_probe = Some(now);
@@ -187,8 +191,8 @@ impl Link {
         self.measured.is_some() && self.state != LinkState::Down
     }
 
-    /// Looks once; `echo` is what a probe of our own has measured since the last look. Returns whether there was an
-    /// answer to anything: then the round trip is fresh.
+    /// Updates the link from one reading. `echo` is the round trip that an own probe measured since the
+    /// previous reading. Returns `true` if any reply arrived, so that the round trip is fresh.
     pub(super) fn look(
         &mut self,
         now: BootTime,
@@ -214,7 +218,8 @@ impl Link {
         }
     }
 
-    /// A single round trip tells how short the way can be, where the transport tells only a mean of many.
+    /// Records a single round trip. It reveals the path's minimum latency, which QUIC's mean of many samples
+    /// hides.
     fn take_echo(&mut self, now: BootTime, echo: Option<Micros>) -> bool {
         let Some(echo) = echo else { return false };
         self.least.take(now, echo.0.saturating_mul(1_000));
@@ -227,7 +232,7 @@ impl Link {
         let smoothed = u64::try_from(path.smoothed.as_nanos()).unwrap_or(u64::MAX);
         let before = self.last.replace(path).filter(|last| last.connection == path.connection);
         let Some(before) = before else {
-            // Of a new connection the first value is all there is; it was measured during its handshake.
+            // A new connection has only one value, measured during its handshake.
             (self.smoothed_ns, self.sample) = (smoothed, None);
             (self.probes, self.last_probe) = (0, None);
             self.least.take(now, smoothed);
@@ -260,7 +265,7 @@ mod tests {
 
     use super::*;
 
-    /// A path that QUIC smooths as it does, with one acknowledgement a look.
+    /// A path whose round trip is smoothed as in QUIC, with one acknowledgement per reading.
     struct Path {
         sample: PathSample,
         link: Link,
@@ -314,7 +319,8 @@ mod tests {
             }
             path.link.jitter().unwrap().0
         };
-        // Two values evenly spread over 10 ms differ by a third of that in the mean; this is a moving mean.
+        // Two values drawn uniformly from 10 ms differ by a third of that on average; the jitter is a moving
+        // average.
         for answers in [1, 3, 8] {
             assert!((1_800..5_500).contains(&jitter(answers)), "{answers}: {} µs", jitter(answers));
         }

@@ -1,14 +1,15 @@
-//! Network Management and Adaptation: what this member measures of the network, and what it says of it.
+//! Network Management and Adaptation: measures this member's links and publishes the results.
 //!
-//! A pure core, [`Netma`], is shown at least once a second what the transport counts and what the membership believes. It keeps
-//! a [`Link`] for each member it has been connected to, moves its own point ([`vivaldi`]), and says when either has
-//! changed by so much that others should hear of it. Its shell is `actor.rs`.
+//! The pure core, [`Netma`], receives the transport's counters and the members' liveness at least once a
+//! second. It keeps a [`Link`] for each member it has been connected to, and updates its own network
+//! coordinate, or point ([`vivaldi`]). It reports either one when it has changed enough to matter to other
+//! members. Its shell is `actor.rs`.
 //!
 //! | file | concept |
 //! |---|---|
 //! | `links` | round trip, jitter, loss and state of one link |
 //! | `vivaldi` | network coordinates |
-//! | `probing` | when a link is probed |
+//! | `probing` | scheduling of probes |
 
 mod links;
 mod probing;
@@ -25,53 +26,53 @@ use codeco_protocol::units::{BootTime, Micros};
 pub use links::{Link, LinkState};
 use vivaldi::Vivaldi;
 
-/// Links remembered at most.
+/// Maximum number of links tracked.
 pub const LINKS_MAX: usize = 8_192;
-/// Round trips told to a lead at most.
+/// Maximum number of round trips reported to a lead.
 pub const ROUND_TRIPS_TOLD_MAX: usize = 64;
-/// How long a link is remembered that is not kept any more.
+/// Time for which a link is remembered after its connection has closed.
 const REMEMBERED: Micros = Micros::from_secs(600);
-/// A round trip that has changed by less than this share, or by less than [`CHANGE_MIN`], is no news.
+/// A round trip that has changed by less than this share, or by less than [`CHANGE_MIN`], is not reported.
 const CHANGE_SHARE: f64 = 0.25;
 /// See [`CHANGE_SHARE`].
 const CHANGE_MIN: Micros = Micros(1_000);
-/// Between two words about round trips that have changed much.
+/// Minimum interval between reports of large changes in round trips.
 const ROUND_TRIPS_EVERY: Micros = Micros::from_secs(5);
-/// Between two about any that have changed: a lead is told all facts as often anyway.
+/// Minimum interval between reports of small changes. A lead receives all facts this often anyway.
 const ROUND_TRIPS_EVERY_SMALL: Micros = Micros::from_secs(20);
-/// Between two about members that were not told of before: placement waits for these.
+/// Minimum interval between reports that include new members. Short, because placement waits for them.
 const ROUND_TRIPS_EVERY_NEW: Micros = Micros::from_millis(250);
-/// A round trip that has changed by this, and by as much as it was, has changed much.
+/// A change is large if it exceeds both this value and the smaller of the two round trips.
 const CHANGE_MUCH: Micros = Micros(5_000);
-/// Between two words about the own point at most; begins with a pace for each link it is told over, and doubles with each
-/// word.
+/// Maximum interval between reports of the own coordinate. The interval starts at one pace per link and
+/// doubles with each report.
 const POINT_EVERY_MAX: Micros = Micros::from_secs(240);
 
-/// What is seen of one member at one look.
+/// One reading of the link to one member.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Seen {
-    /// The connection to it, if there is one.
+    /// Path statistics of the connection, if there is one.
     pub path: Option<PathSample>,
-    /// What the membership believes of it.
+    /// The member's liveness according to the membership core.
     pub believed: Option<Liveness>,
-    /// Where it says it is.
+    /// The network coordinate that the member has published.
     pub point: Option<Coordinate>,
-    /// What a probe of ours has measured since the last look.
+    /// The round trip that an own probe has measured since the previous reading.
     pub echo: Option<Micros>,
 }
 
-/// What others should hear.
+/// The outputs of one update of the core.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Told {
-    /// For the lead: all round trips, since some have changed.
+    /// For the lead: all round trips, if some have changed.
     pub round_trips: Option<Vec<(MemberId, Micros)>>,
-    /// For everybody: the own point, since it has moved.
+    /// For all peers: the own coordinate, if it has moved.
     pub coordinate: Option<Coordinate>,
-    /// For nobody: whom to send a probe to.
+    /// Members to send a probe to.
     pub probe: Vec<MemberId>,
 }
 
-/// See the module.
+/// The pure core of NetMA: link statistics and the own network coordinate.
 #[derive(Debug, Clone)]
 pub struct Netma {
     links: BTreeMap<MemberId, Link>,
@@ -102,12 +103,13 @@ impl Netma {
         }
     }
 
-    /// How seldom the own point is told: at intervals of this for each link, or more.
+    /// Sets the pace: the own coordinate is reported at most once per `pace` times the number of links.
     pub fn set_pace(&mut self, pace: Micros) {
         self.pace = pace;
     }
 
-    /// Looks at everybody once. A member that is not in `seen` is neither connected nor known any more.
+    /// Updates all links from one reading. A member missing from `seen` is neither connected nor known any
+    /// more.
     pub fn look(&mut self, now: BootTime, seen: &BTreeMap<MemberId, Seen>) -> Told {
         self.forget_the_past(now, seen);
         let (mut placed, mut fresh) = (Vec::new(), Vec::new());
@@ -139,7 +141,7 @@ impl Netma {
     fn forget_the_past(&mut self, now: BootTime, seen: &BTreeMap<MemberId, Seen>) {
         self.links.retain(|member, link| match seen.get(member) {
             None => false,
-            // It said good-bye: there is nothing to be measured, and nothing wrong.
+            // The member left cleanly: there is nothing to measure and no failure to show.
             Some(Seen { path: None, believed: Some(Liveness::Left), .. }) => false,
             Some(_) => {
                 let past = link.measured().is_none_or(|measured| now.since(measured) > REMEMBERED);
@@ -182,7 +184,8 @@ impl Netma {
     fn tell_point(&mut self, now: BootTime) -> Option<Coordinate> {
         let point = self.point.coordinate();
         let news = match self.told_point {
-            // Before it is of use to anybody, only those who measure us need to know that we are somewhere.
+            // The first coordinate is not accurate yet, but peers that measure this member need one to start
+            // from.
             None => !self.links.is_empty(),
             Some(told) => {
                 let usable = |c: Coordinate| c.error_permille <= ERROR_USABLE_PERMILLE;
@@ -201,7 +204,7 @@ impl Netma {
         Some(point)
     }
 
-    /// How far the point must move to be news: a share of what is near.
+    /// Returns the distance that the coordinate must move to be reported: a share of the median round trip.
     fn worth_telling(&self) -> f64 {
         let mut round_trips: Vec<u64> =
             self.links.values().filter_map(Link::least).map(|least| least.0).collect();
@@ -221,7 +224,7 @@ impl Netma {
         self.links.get(&member)
     }
 
-    /// Where this member is.
+    /// Returns this member's network coordinate.
     #[must_use]
     pub fn coordinate(&self) -> Coordinate {
         self.point.coordinate()
@@ -238,7 +241,7 @@ fn differs_much(a: Micros, b: Micros) -> bool {
     change > CHANGE_MUCH.0 && change > b.0.min(a.0)
 }
 
-/// How far apart two points of one member are.
+/// Returns the distance between two coordinates of one member.
 fn moved(a: Coordinate, b: Coordinate) -> f64 {
     let plane = a.position.iter().zip(b.position).map(|(a, b)| (f64::from(*a) - f64::from(b)).powi(2));
     plane.sum::<f64>().sqrt() + (f64::from(a.height) - f64::from(b.height)).abs()

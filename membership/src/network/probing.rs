@@ -1,9 +1,10 @@
-//! When to measure a link by a probe of our own, beside what QUIC tells for nothing: often while it is new, seldom while
-//! the own point is unsure, rarely once it is sure.
+//! Schedules the probes that supplement QUIC's free measurements: frequent on a new link, less frequent while
+//! the own coordinate is uncertain, and rare once it is accurate.
 //!
-//! Everything goes by the pace, the period of the membership's probes: so a profile that has few bytes to spend probes
-//! less here too. One probe, its answer and their acknowledgements are some 220 bytes in all. Whatever the number of
-//! links, a member that is sure sends three a minute in the profile `lan`, one a minute in `metered`.
+//! All intervals are multiples of the pace, the period of the membership's probes, so a low-bandwidth profile
+//! probes less here too. One probe, its reply and their acknowledgements take about 220 bytes. Regardless of
+//! the number of links, a member with an accurate coordinate sends three probes a minute in the profile
+//! `lan`, and one in `metered`.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +13,21 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Link, LinkState};
 
-/// Probes of a link that is new, one a pace.
+/// Number of initial probes on a new link, one per pace.
 const PROBES_FIRST: u32 = 10;
-/// Probes in one look at most.
+/// Maximum number of probes per update.
 const PROBES_A_LOOK: usize = 16;
-/// Paces between two probes of links that are not new, while the own point is unsure.
+/// Paces between probes of established links while the own coordinate is uncertain.
 const PACES_UNSURE: u64 = 5;
-/// And once it is sure.
+/// Paces between probes of established links once the own coordinate is accurate.
 const PACES_SURE: u64 = 20;
-/// Probes of links that are not new which an unsure point may cost, until a new link comes: what has not helped by then
-/// does not help.
+/// Maximum number of probes of established links at the faster rate, until a new link appears. If so many
+/// have not made the coordinate accurate, more will not either.
 const PROBES_UNSURE: u32 = 60;
-/// A point that is off by at most this share is sure.
+/// A coordinate with at most this relative error counts as accurate.
 pub(super) const ERROR_SURE_PERMILLE: u16 = 250;
 
-/// Whose turn it is.
+/// Chooses the links to probe next.
 #[derive(Debug, Clone)]
 pub(super) struct Prober {
     next: BootTime,
@@ -49,7 +50,7 @@ impl Prober {
         let up = links.iter_mut().filter(|(_, link)| link.state() == LinkState::Up);
         let mut turns: Vec<(u32, Option<BootTime>, MemberId, &mut Link)> =
             up.map(|(member, link)| (link.probes(), link.last_probe(), *member, link)).collect();
-        // Those who have had fewest of their first ones come first, then who has waited longest.
+        // Links with the fewest initial probes come first, then those that have waited longest.
         turns.sort_by_key(|(probes, last, member, _)| ((*probes).min(PROBES_FIRST), *last, *member));
         let mut due = Vec::new();
         for (probes, last, member, link) in turns {

@@ -1,4 +1,4 @@
-//! What NetMA says, and how seldom.
+//! Tests of the content and frequency of NetMA's reports.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ fn seen(path: Option<PathSample>, believed: Liveness) -> Seen {
     Seen { path, believed: Some(believed), point: Some(point), echo: None }
 }
 
-/// Looks for `seconds` at members 1 to 4, whose round trips `round_trip` gives; returns all that was said.
+/// Updates the core for `seconds` with members 1 to 4, whose round trips `round_trip` gives. Returns all
+/// reports.
 fn watch(netma: &mut Netma, from: u64, seconds: u64, round_trip: impl Fn(u128, u64) -> u64) -> Vec<Told> {
     let mut said = Vec::new();
     for second in from..from + seconds {
@@ -107,7 +108,7 @@ fn point_is_told_the_more_seldom_the_more_links_it_goes_over_and_the_slower_the_
         netma.set_pace(pace);
         let mut words = 0;
         for second in 0..120 {
-            // A network that never rests.
+            // A network whose latency keeps changing.
             let way = if second % 20 < 10 { 10 } else { 500 };
             let all = (1..=links)
                 .map(|id| (MemberId(id), seen(Some(path(way, second)), Liveness::Alive)))
@@ -123,12 +124,13 @@ fn point_is_told_the_more_seldom_the_more_links_it_goes_over_and_the_slower_the_
     assert!(words(2, SECOND) > words(9, Micros::from_secs(3)));
 }
 
-/// Probes of a member with so many links in each of `seconds`, at a point that is sure or is not.
+/// Returns the number of probes in each second for a member with `links` links and an accurate or uncertain
+/// coordinate.
 fn probes(links: u128, pace: Micros, seconds: u64, sure: bool) -> Vec<usize> {
     let mut netma = Netma::new(1, BootTime(0));
     netma.set_pace(pace);
     let look = |second: u64| {
-        // Neighbours that say that they are where the round trip to them is, or anywhere.
+        // The neighbours' coordinates either match the round trip or jump around.
         let height = if sure { 10_000 } else { 1_000_000 * u32::try_from(second % 7).unwrap() };
         let point = Coordinate { position: [0; 3], height, error_permille: 50 };
         let seen = Seen {
@@ -165,8 +167,8 @@ fn point_that_stays_unsure_is_probed_for_more_often_but_not_for_ever() {
     assert_eq!(later, 50, "what has not helped by then does not help: {later}");
 }
 
-/// The points that a hub and two clusters of two have told after five minutes. Round trips are 80 to 200 µs, but up to 16 ms
-/// longer nine times in ten during the first seconds.
+/// Returns the coordinates that a hub and two clusters of two nodes have reported after five minutes. Round
+/// trips are 80 to 200 µs, but during the first seconds nine in ten take up to 16 ms longer.
 fn points_after_a_busy_start(seed: u64) -> Vec<Option<Coordinate>> {
     const PAIRS: [(usize, usize); 7] = [(0, 1), (0, 2), (0, 3), (0, 4), (1, 2), (3, 4), (1, 3)];
     let mut rng = fastrand::Rng::with_seed(seed);

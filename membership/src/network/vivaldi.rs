@@ -1,47 +1,48 @@
-//! How a member finds its point: it moves a little towards or away from each member it has measured, until distances
-//! are like round trips (Vivaldi: Dabek, Cox, Kaashoek, Morris, «Vivaldi: a decentralized network coordinate system»,
-//! SIGCOMM 2004, with the height of §5.4), and slowly towards the origin, so that the whole fleet does not drift
-//! (Ledlie, Gardner, Seltzer, «Network coordinates in the wild», NSDI 2007).
+//! Network coordinates. A member moves its point a little towards or away from each member it has measured,
+//! until distances match round trips (Dabek, Cox, Kaashoek, Morris, «Vivaldi: a decentralized network
+//! coordinate system», SIGCOMM 2004, with the height of §5.4). It also moves slowly towards the origin, so
+//! that the fleet as a whole does not drift (Ledlie, Gardner, Seltzer, «Network coordinates in the wild»,
+//! NSDI 2007).
 //!
-//! What others are told is the mean of where a member has lately been: around a place where nothing fits quite, a point
-//! swings for ever.
+//! The published coordinate is the mean of recent positions, because a point oscillates forever if no
+//! position fits exactly.
 //!
-//! Whoever lies about its point can pull at those who measure it, and at nobody else. A point that fits much worse than
-//! most is left out ([`Vivaldi::fitting`]); a step is bounded (`FORCE_MAX_US`), and so is the certainty that counts
-//! (`ERROR_TRUSTED`); and each member is asked once a round, by the clock of the one who asks. So it takes half of
-//! somebody's neighbours to mislead it.
+//! A member that lies about its point can affect only the members that measure it. A point that fits much
+//! worse than most is ignored ([`Vivaldi::fitting`]). The size of a step is bounded (`FORCE_MAX_US`), and so
+//! is the confidence that a peer can claim (`ERROR_TRUSTED`). Each peer is sampled once per round, by the
+//! measuring member's clock. Misleading a member therefore takes half of its neighbours.
 
 use codeco_protocol::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX_PERMILLE, EXTENT_MAX_US, RESOLUTION};
 use codeco_protocol::units::Micros;
 
-/// How far a step goes, as a share of the misfit (c_c of the paper).
+/// Size of a step, as a share of the misfit (c_c of the paper).
 const STEP: f64 = 0.25;
-/// How fast the error follows (c_e of the paper).
+/// Adaptation rate of the error estimate (c_e of the paper).
 const ERROR_STEP: f64 = 0.25;
-/// The error of one that knows nothing yet.
+/// Initial error, before any measurement.
 const ERROR_FIRST: f64 = 1.5;
-/// Nobody is believed to be surer than this.
+/// Lower bound on the error that a peer may claim.
 const ERROR_TRUSTED: f64 = 0.05;
-/// Smallest height: no path costs nothing.
+/// Minimum height: every path has some latency.
 const HEIGHT_MIN_US: f64 = 10.0;
 /// Largest misfit that counts in one step.
 const FORCE_MAX_US: f64 = 100_000.0;
 /// Distance from the origin at which the pull back is one microsecond a step.
 const GRAVITY_US: f64 = 1_500_000.0;
-/// A round trip shorter than this is as this: below it there is only noise.
+/// Shorter round trips are rounded up to this value, because below it there is only noise.
 const ROUND_TRIP_MIN_US: f64 = 20.0;
 
-/// Looks over which the mean is taken at most; in the beginning, over the later half of those there were, because what a
-/// member believed before it had measured anything says nothing of where it is.
+/// Maximum number of rounds that the mean covers. At the start it covers only the later half of the rounds so
+/// far, because positions from before the first measurements are meaningless.
 const MEAN_LOOKS: f64 = 32.0;
-/// Members from which on it can be told who does not fit.
+/// Minimum number of peers needed to detect outliers.
 const JURY_MIN: usize = 4;
-/// How much worse than the median one may fit.
+/// A peer is an outlier if its misfit exceeds this multiple of the median, plus `FIT_SLACK_US`.
 const FIT_FACTOR: f64 = 8.0;
-/// And by how much besides.
+/// Additional misfit that is tolerated before a peer is an outlier.
 const FIT_SLACK_US: f64 = 5_000.0;
 
-/// Where a member is, in the making.
+/// The evolving network coordinate of a member.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Vivaldi {
     position: [f64; DIMENSIONS],
@@ -51,7 +52,7 @@ pub struct Vivaldi {
     rng: fastrand::Rng,
 }
 
-/// Where it has been of late: each axis, the height, the error.
+/// Moving average of the position: each axis, the height and the error.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Mean {
     values: [f64; DIMENSIONS + 2],
@@ -69,7 +70,7 @@ impl Mean {
 }
 
 impl Vivaldi {
-    /// At the origin, knowing nothing. The seed decides where to go from where another one is, too.
+    /// Starts at the origin with the maximum error. The seed chooses the direction when two points coincide.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
@@ -81,7 +82,7 @@ impl Vivaldi {
         }
     }
 
-    /// The point, as others are told. All of it is within the bounds of [`Coordinate::checked`].
+    /// Returns the coordinate to publish. It is always within the bounds of [`Coordinate::checked`].
     #[must_use]
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     pub fn coordinate(&self) -> Coordinate {
@@ -94,7 +95,8 @@ impl Vivaldi {
         }
     }
 
-    /// Which of these members' points, with measured round trips, fit about as well as most do. Of few, all.
+    /// Returns, for each peer's point and measured round trip, `true` if it fits about as well as most do.
+    /// With only a few peers, all fit.
     #[must_use]
     pub fn fitting(&self, all: &[(Coordinate, Micros)]) -> Vec<bool> {
         let misfits: Vec<f64> = all
@@ -118,14 +120,14 @@ impl Vivaldi {
         norm(&apart) + self.height + f64::from(other.height)
     }
 
-    /// A round of measurements is over: the mean follows.
+    /// Ends a round of measurements and updates the mean.
     pub fn settle(&mut self) {
         let [x, y, z] = self.position;
         self.mean.take([x, y, z, self.height, self.error]);
     }
 
-    /// Takes one measured round trip to a member that says that it is at `other`. Returns `false`, and does not move,
-    /// if that is no point, or no round trip.
+    /// Applies one measured round trip to a member whose published point is `other`. Returns `false`, without
+    /// moving, if the point or the round trip is invalid.
     pub fn observe(&mut self, other: Coordinate, round_trip: Micros) -> bool {
         let Some(other) = other.checked() else { return false };
         if round_trip.0 == 0 || round_trip.0 > u64::from(EXTENT_MAX_US) {
@@ -141,15 +143,15 @@ impl Vivaldi {
         let mut plane = norm(&apart);
         let distance = plane + self.height + their_height;
         if plane < 1.0 {
-            // At one place, any direction is as good.
+            // The points coincide, so pick a random direction.
             for axis in &mut apart {
                 *axis = self.rng.f64() - 0.5;
             }
             plane = norm(&apart).max(f64::MIN_POSITIVE);
         }
         let weight = self.error / (self.error + their_error);
-        // The other point may be stale by up to the resolution. As a share of a shorter round trip, that alone would keep
-        // this one unusable for good.
+        // The other point may be stale by up to the resolution. Relative to a shorter round trip, that error
+        // alone would keep this coordinate unusable forever.
         let misfit = (distance - measured).abs() / measured.max(RESOLUTION.as_f64());
         let share = ERROR_STEP * weight;
         self.error = (misfit * share + self.error * (1.0 - share)).clamp(0.001, ERROR_FIRST);
@@ -162,7 +164,7 @@ impl Vivaldi {
         true
     }
 
-    /// A little towards the origin, and never out of bounds.
+    /// Moves the point slightly towards the origin, and clamps it to the bounds.
     fn fall_back(&mut self) {
         let out = norm(&self.position);
         let pull = (out / GRAVITY_US).powi(2).min(out);
@@ -268,7 +270,7 @@ mod tests {
     fn points_of_the_honest_stay_of_use_when_some_lie_about_theirs() {
         for seed in 0..5 {
             let mut world = World::new(40, seed);
-            // Four of forty claim, quite sure, to be far away, elsewhere in each round.
+            // Four of forty members claim, with high confidence, a distant position that changes each round.
             let far = |other: usize, point: &Vivaldi| {
                 if other < 36 {
                     return point.coordinate();

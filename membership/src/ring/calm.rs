@@ -1,8 +1,8 @@
-//! A member at rest: pings and their answers, and nothing else.
+//! The steady-state fast path, which handles only pings and their replies.
 //!
-//! Most of the time nothing happens to most members. What they look at then is kept together and apart from all that they
-//! know, because reaching for memory is most of what rest costs: an agent's, and that of thousands in a simulation. What
-//! happens here is what the rest of the ring would do.
+//! Most members are idle most of the time, and then memory access dominates the cost, both for an agent and
+//! for thousands of members in a simulation. The state needed while idle is therefore stored compactly, apart
+//! from the rest. The behaviour is identical to the ring's full path.
 
 use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::MemberId;
@@ -11,37 +11,38 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::pulse::{Pace, Pulse};
 use crate::MembershipOutput;
 
-/// See the module. Some of it is needed at other times, too.
+/// State of the fast path. The full path also uses `last_tick`, `sequence` and `rng`.
 #[derive(Debug, Clone)]
 pub(super) struct Calm {
-    /// `None` while there is more to do than to ping.
+    /// `None` while the fast path is inactive.
     terms: Option<Terms>,
-    /// Connections in the order in which they are looked at, members of our cluster first.
+    /// Connections in probe order, members of our cluster first.
     contacts: Vec<(MemberId, Pulse)>,
-    /// How many of them are members of our cluster.
+    /// Number of `contacts` that are members of our cluster.
     peers: usize,
     pub(super) last_tick: BootTime,
     pub(super) sequence: u32,
     pub(super) rng: fastrand::Rng,
 }
 
-/// What does not change while a member is at rest.
+/// Values that stay constant while the fast path is active.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Terms {
-    /// Then there is more to do.
+    /// Time at which the full path must run again.
     pub(super) until: BootTime,
     pub(super) own: MemberId,
-    /// Digest of what it believes of everybody.
+    /// Digest of the membership view.
     pub(super) view: u32,
     pub(super) pace: Pace,
-    /// How long an answer may be missing.
+    /// Probe timeout.
     pub(super) window: Micros,
     /// See [`super::RingConfig::late`].
     pub(super) late: Micros,
 }
 
 impl Terms {
-    /// When to tick, if these are looked at next. Not at once again.
+    /// Returns the time of the next tick, given each connection's next deadline. Never returns an immediate
+    /// tick.
     pub(super) fn next_tick(&self, now: BootTime, looks: impl Iterator<Item = BootTime>) -> BootTime {
         looks.fold(now + Micros(self.late.0 / 2), BootTime::min).max(now + Micros(self.pace.retry.0 / 2))
     }
@@ -52,7 +53,7 @@ impl Calm {
         Self { terms: None, contacts: Vec::new(), peers: 0, last_tick: now, sequence: 0, rng }
     }
 
-    /// Begins to rest.
+    /// Activates the fast path.
     pub(super) fn settle(
         &mut self,
         terms: Terms,
@@ -66,20 +67,20 @@ impl Calm {
         self.contacts.extend(outsiders);
     }
 
-    /// Ends it, and tells what has come of each connection, in the order given.
+    /// Deactivates the fast path. Returns each connection's probe state, in the order given on entry.
     pub(super) fn rouse(&mut self) -> impl Iterator<Item = Pulse> {
         self.terms = None;
         self.contacts.drain(..).map(|(_, pulse)| pulse)
     }
 
-    /// `None`: it does not rest.
+    /// Returns `None` if the fast path is inactive.
     pub(super) fn next_tick(&self, now: BootTime) -> Option<BootTime> {
         let terms = self.terms.as_ref()?;
         let looks = self.contacts.iter().map(|(_, pulse)| pulse.next_look(now, terms.window));
         Some(terms.next_tick(now, looks))
     }
 
-    /// Whether this was all there was to do.
+    /// Handles a tick. Returns `false` if the full path must handle it instead.
     pub(super) fn tick(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) -> bool {
         let Some(Terms { own, view, pace, late, until, .. }) = self.terms else { return false };
         if now >= until
@@ -99,7 +100,7 @@ impl Calm {
         true
     }
 
-    /// The same of a probe.
+    /// Handles a probe. Returns `false` if the full path must handle it instead.
     pub(super) fn probed(
         &mut self,
         now: BootTime,
@@ -109,7 +110,7 @@ impl Calm {
     ) -> bool {
         let Some(Terms { own, view, pace, .. }) = self.terms else { return false };
         let Some(at) = self.contacts.iter().position(|(id, _)| *id == from) else { return false };
-        // Outsiders believe something of others.
+        // An outsider's digest covers another cluster, so it is not compared.
         let agrees = |theirs| theirs == view || at >= self.peers;
         match probe {
             Probe::Ping { sequence, heard_you: true, view: theirs } if agrees(theirs) => {

@@ -1,4 +1,4 @@
-//! Whom to be connected to, what is passed on, and how lists of the dead are brought together.
+//! Connection management, rumor dissemination, and anti-entropy exchange of member lists.
 
 use codeco_protocol::gossip::{LIST_MAX, Life, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};
@@ -7,19 +7,19 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::{Edge, MEMBERS_MAX, OUTSIDERS_MAX, Outsider, Ring};
 use crate::{Liveness, MembershipOutput, Parting};
 
-/// The member with the lower id dials; the other does so too if nothing came for this long.
+/// The member with the lower id dials first; the other dials too if no connection arrives within this time.
 const DIAL_IN_TURN: Micros = Micros::from_secs(2);
-/// Between two dials of one member; doubles with each failure up to the second.
+/// Delay between dials of one member; doubles with each failure, up to `REDIAL_MAX`.
 const REDIAL: Micros = Micros::from_millis(500);
 const REDIAL_MAX: Micros = Micros::from_secs(60);
-/// A cut-off member dials so many others every so often.
+/// Number of members that a cut-off member dials every `SEARCH_EVERY`.
 const SEARCH: usize = 2;
 const SEARCH_EVERY: Micros = Micros::from_millis(250);
-/// A member with fewer connections than this meets those it has only been told of.
+/// A member with fewer connections than this also dials members whose life is still unknown.
 const CONTACTS: usize = 8;
 
 impl Ring {
-    /// A member of our cluster that somebody has told of. Nothing is known of its life yet.
+    /// Adds a discovered member of our cluster. Its life is not known yet.
     pub(super) fn known(&mut self, identity: &Identity) {
         if self.is_ours(identity)
             && *identity != self.own
@@ -30,7 +30,7 @@ impl Ring {
         }
     }
 
-    /// An operator's word, or its certificate was revoked: as if it had never been.
+    /// Removes all state about a member, on an operator's request or after its certificate was revoked.
     pub(super) fn forget(&mut self, member: MemberId) {
         if let Some(at) = self.members.find(member) {
             self.members.remove(at);
@@ -63,14 +63,14 @@ impl Ring {
         }
         self.known(&identity);
         let dead = self.dead_lists();
-        // A member that starts makes all its connections at one time: without this they would be looked at together, and
-        // its death be noticed up to a period later than by eight that look one after the other.
+        // Randomise the first ping. A starting member opens all its connections at once; if its eight
+        // observers probed in step, they would detect its failure up to a period later.
         let first = now + Micros(self.calm.rng.u64(0..=self.period().0));
         let Some(at) = self.members.find(member) else { return };
         self.edges.connect(at, member, now);
         self.heard(now, member, out);
         self.edges.get_mut(at, now).pulse.next_ping = first;
-        // Who we are, and what we believe; the same comes from there.
+        // Send our life, the dead members and the active votes; the peer does the same.
         let alive = Rumor::Alive { member: self.own.clone(), life: self.life };
         out.push(MembershipOutput::Tell { to: member, rumor: alive });
         out.extend(
@@ -80,7 +80,7 @@ impl Ring {
         out.extend(standing.into_iter().map(|rumor| MembershipOutput::Tell { to: member, rumor }));
     }
 
-    /// What one that has just begun its life does not know.
+    /// Sends the full lists of alive and dead members, which a member lacks when it has just started.
     fn welcome(&self, member: MemberId, out: &mut Vec<MembershipOutput>) {
         let living = self.living_lists().into_iter().map(Rumor::Living);
         let mut dead = self.dead_lists();
@@ -92,7 +92,7 @@ impl Ring {
         }
     }
 
-    /// Votes that a new neighbour may not have heard.
+    /// Returns the active votes, which a new neighbour may have missed.
     fn standing_votes(&self) -> Vec<Rumor> {
         let standing = self.votes.iter().filter(|(_, vote)| vote.stands).take(LIST_MAX);
         let rumors = standing.map(|(target, vote)| {
@@ -132,12 +132,12 @@ impl Ring {
                 self.leaves(now, at, life, out);
                 self.spread(&Rumor::Left { member, life }, None, out);
             }
-            // Silent from now on, unless dialling helps in time.
+            // Start the probe timeout; a successful redial cancels it.
             Parting::Lost if wanted => drop(edge.pulse.awaiting.get_or_insert(now)),
             Parting::Lost => {}
             Parting::Unneeded => {
                 edge.pulse.awaiting = None;
-                // Whoever still asks for it dials, whosever turn it is.
+                // An end that still needs the connection redials, regardless of which id is lower.
                 edge.dials = 1;
             }
         }
@@ -172,7 +172,7 @@ impl Ring {
         true
     }
 
-    /// A rumor. What is news is passed on to everybody but the one it came from.
+    /// Handles a rumor. New information is forwarded to every connected peer except the sender.
     pub(super) fn hear(
         &mut self,
         now: BootTime,
@@ -193,11 +193,11 @@ impl Ring {
                 let (news, _) = self.hear_of_life(now, from, (member, *life), teller, out);
                 if member.id == from {
                     let known = self.members.life(teller);
-                    // One that merely contradicts knows what we know.
+                    // Only a restarted member needs the lists; one that only refuted already has them.
                     if news && before != life.started {
                         self.welcome(from, out);
                     } else if known > *life {
-                        // Its clock has gone back: it has to go on from where it was.
+                        // The peer's clock went backwards: send it its last known life to continue from.
                         let rumor = Rumor::Alive { member: member.clone(), life: known };
                         out.push(MembershipOutput::Tell { to: from, rumor });
                     }
@@ -241,8 +241,8 @@ impl Ring {
         }
     }
 
-    /// `from` says that a member lives. Returns whether it is news, and the number of the member, which in a list is mostly
-    /// the one after `before`.
+    /// Handles a report by `from` that a member is alive. Returns `true` if it is new information, and the
+    /// member's index. In a list, that index is usually the one after `before`.
     fn hear_of_life(
         &mut self,
         now: BootTime,
@@ -253,7 +253,8 @@ impl Ring {
     ) -> (bool, u32) {
         if member.id == self.own.id && *member == self.own {
             if life > self.life {
-                // Somebody remembers a later life of ours, or our clock has gone back: we go on from there.
+                // A peer knows a later life of ours, perhaps because our clock went backwards: continue from
+                // that life.
                 self.life = life;
                 self.refute(out);
             }
@@ -270,8 +271,9 @@ impl Ring {
         (self.lives(now, at, life, out), at)
     }
 
-    /// A process that is killed closes no connections. Once others say that it was started again, the silence over one that
-    /// it had is no silence of its present life. Others may be wrong, so it is asked once more before it is closed.
+    /// Marks the connection as possibly stale when other members report that the peer restarted. A killed
+    /// process does not close its connections, and timeouts on them must not count against its new life. The
+    /// report may be wrong, so the connection is probed once more before it is closed.
     fn outlive(&mut self, now: BootTime, at: u32, life: Life) {
         let leads_to_earlier =
             |edge: &Edge| edge.connected && edge.told.is_some_and(|told| told < life.started);
@@ -283,7 +285,7 @@ impl Ring {
         }
     }
 
-    /// Connections of earlier lives, on which nobody has answered.
+    /// Closes connections to earlier lives that did not answer the extra probe.
     fn close_outlived(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let patience = Micros(2 * self.config.retry.0);
         for (at, edge) in self.edges.iter_mut() {
@@ -294,7 +296,8 @@ impl Ring {
         }
     }
 
-    /// Somebody believes a member dead that we do not. It is given time to contradict. Returns whether it is news.
+    /// Handles a report that a member is dead, giving the member time to refute it. Returns `true` if it is
+    /// new information.
     fn accuse(
         &mut self,
         now: BootTime,
@@ -316,40 +319,43 @@ impl Ring {
             return true;
         }
         if life < known && self.members.liveness(at) == Liveness::Alive {
-            // It lives on in a later life: whoever said so does not know yet.
+            // The member is alive in a later life, which the accuser does not know yet.
             self.spread(&Rumor::Alive { member: self.identity(at), life: known }, None, out);
         }
         false
     }
 
-    /// As many lists as it takes.
+    /// Returns the dead members, split into lists of at most `LIST_MAX`.
     fn dead_lists(&self) -> Vec<Vec<(MemberId, Life)>> {
         let one = |at: &u32| (self.members.id(*at), self.members.life(*at));
         in_lists(self.members.dead().iter().map(one))
     }
 
-    /// Members believed alive, this one included.
+    /// Returns the alive members, including this one, split in the same way.
     fn living_lists(&self) -> Vec<Vec<(Identity, Life)>> {
         let alive = self.members.living().iter().filter(|at| *at != self.me);
         let own = std::iter::once((self.own.clone(), self.life));
         in_lists(own.chain(alive.map(|at| (self.identity(at), self.members.life(at)))))
     }
 
-    /// Equal for equal beliefs: who lives in which life, and who is dead.
+    /// Returns a digest of the membership view: the alive and dead members with their lives. Equal views have
+    /// equal digests.
     pub(super) fn view_digest(&self) -> u32 {
         let sum = self.members.sum().wrapping_add(self.own_term);
         let [a, b, c, d, ..] = sum.to_le_bytes();
         u32::from_le_bytes([a, b, c, d])
     }
 
-    /// Dials and drops so that connections follow the graph; looks for the dead, and for anybody when cut off.
+    /// Dials and drops connections to match the graph. Also redials dead members, or any member while cut
+    /// off.
     pub(super) fn keep_contact(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         self.close_outlived(now, out);
         if self.is_view_at_rest(now) {
             self.follow_view();
             self.let_go(out);
         } else if self.is_graph_outgrown() {
-            // What is not needed by it is let go when the view rests: it changes with each that comes.
+            // Surplus connections are dropped only once the view is stable, because the graph changes with
+            // every new member.
             self.follow_graph();
         }
         for at in self.due_dials(now) {
@@ -372,14 +378,15 @@ impl Ring {
         self.swap_lists(now, out);
     }
 
-    /// Whether there is nobody to dial but the dead.
+    /// Returns `true` if only dead members remain to be dialled.
     pub(super) fn is_in_contact(&self) -> bool {
         let mut neighbours = self.graph.near(self.me).iter();
         neighbours.all(|at| self.edges.is_connected(*at))
             && (self.members.unmet().is_empty() || self.edges.connected() >= CONTACTS)
     }
 
-    /// Neighbours that are not connected; and, if few are there to tell, those of whom nobody has said whether they live.
+    /// Returns the members to dial: unconnected neighbours and, if we have few connections, members whose
+    /// life is unknown.
     fn due_dials(&self, now: BootTime) -> Vec<u32> {
         let mut due = Vec::new();
         let room = CONTACTS.saturating_sub(self.edges.connected());
@@ -396,7 +403,7 @@ impl Ring {
         due
     }
 
-    /// Whether the view rests, or has not done so for long, as while one member after the other is started anew.
+    /// Returns `true` if the view is stable, or has kept changing for too long, as in a rolling restart.
     fn is_view_at_rest(&self, now: BootTime) -> bool {
         let settle = self.config.settle;
         self.unsettled.is_some_and(|(first, last)| {
@@ -404,14 +411,15 @@ impl Ring {
         })
     }
 
-    /// Whether this member has just learnt of most others: what it made of the first few it met has it observe the wrong
-    /// ones.
+    /// Returns `true` if this member has just learnt of most of the cluster. Its graph over the first few
+    /// members then has it observe the wrong ones.
     fn is_graph_outgrown(&self) -> bool {
         self.unsettled.is_some()
             && (self.graph.len() <= 2 || self.members.living_count() >= 2 * self.graph.len())
     }
 
-    /// Connections the graph no longer asks for. The other end does the same, or dials again if it still asks for it.
+    /// Drops connections that are no longer in the graph. The peer does the same, or redials if its graph
+    /// still has the edge.
     fn let_go(&mut self, out: &mut Vec<MembershipOutput>) {
         let neighbours = self.graph.near(self.me);
         for (at, edge) in self.edges.iter_mut() {
@@ -429,7 +437,7 @@ impl Ring {
         let first = self.own.id < self.members.id(at);
         let edge = self.edges.get_mut(at, now);
         if !first && edge.dials == 0 {
-            // The other end is to dial: it is given time, once.
+            // The peer should dial first; wait for it once.
             edge.dials = 1;
             edge.next_dial = now + DIAL_IN_TURN;
             return;
@@ -438,7 +446,7 @@ impl Ring {
     }
 
     fn dial_now(&mut self, now: BootTime, at: u32, out: &mut Vec<MembershipOutput>) {
-        // Until the outcome is told.
+        // Do not dial again until the outcome is reported.
         self.edges.get_mut(at, now).next_dial = now + REDIAL_MAX;
         out.push(MembershipOutput::Dial(self.identity(at)));
     }

@@ -1,4 +1,5 @@
-//! Connections, and wishes for them: those of few members, whatever their number.
+//! Per-connection state. It is kept only for the few members that are connected or being dialled, regardless
+//! of cluster size.
 
 use std::collections::BTreeMap;
 
@@ -7,35 +8,36 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::pulse::Pulse;
 
-/// Connections up to which one is found fastest by looking at each.
+/// Up to this many connections, a linear search is fastest.
 const FEW: usize = 32;
-/// See [`Edge::deceived`].
+/// Upper bound of [`Edge::deceived`].
 const DECEIVED_MAX: u32 = 2;
-/// Time in which an edge has not deceived, after which it is trusted a little more.
+/// Time without a false alarm after which an edge's count is decremented.
 const TRUSTED_AFTER: Micros = Micros::from_secs(30);
-/// Views that differ for this long are exchanged; doubles with each exchange that has not made them equal, so many times:
-/// while much changes everywhere, lists are outdated when they come.
+/// Member lists are exchanged once views have differed for this long. The delay doubles after each exchange
+/// that leaves them different, at most `SYNCS_MAX` times, because under heavy churn the lists are outdated on
+/// arrival.
 const DIFFERS_FOR: Micros = Micros::from_millis(250);
 const SWAPS_MAX: u32 = 5;
 
-/// One connection, or the wish for one.
+/// An established or desired connection.
 #[derive(Debug, Clone)]
 pub(super) struct Edge {
     pub(super) connected: bool,
-    /// In which life the other end has said over it that it is.
+    /// Start time of the life that the peer announced over this connection.
     pub(super) told: Option<u64>,
-    /// Since when it may lead to an earlier life, by what others tell of the member.
+    /// Time since which reports from other members suggest that this connection leads to an earlier life.
     pub(super) outlived: Option<BootTime>,
     pub(super) pulse: Pulse,
     pub(super) next_dial: BootTime,
     pub(super) dials: u32,
-    /// Since when the other's view differs from ours, or since they were exchanged last.
+    /// Time since which the peer's view has differed from ours, or time of the last list exchange.
     pub(super) differs: Option<BootTime>,
-    /// How often they were exchanged since they were equal.
+    /// Number of list exchanges since the views were last equal.
     pub(super) swaps: u32,
-    /// How often silence over it has proven nothing of late: it counts as silent after so many doublings of the window.
+    /// Number of recent false alarms on this edge. Each doubles its probe timeout.
     deceived: u32,
-    /// When that is forgotten by one.
+    /// Time at which `false_alarms` is next decremented.
     trusted: BootTime,
 }
 
@@ -55,23 +57,23 @@ impl Edge {
         }
     }
 
-    /// The same, as it is when a connection has just come up.
+    /// Returns the state for a newly established connection, keeping the back-off counters.
     pub(super) fn renewed(&self, now: BootTime) -> Self {
         let Self { swaps, deceived, trusted, .. } = *self;
         Self { connected: true, swaps, deceived, trusted, ..Self::new(now) }
     }
 
-    /// Whether an answer has been missing for `window`, or longer where that has proven nothing before.
+    /// Returns `true` if a reply is overdue by `window`, doubled for each recent false alarm.
     pub(super) fn is_silent(&self, now: BootTime, window: Micros) -> bool {
         self.pulse.awaiting.is_some_and(|since| now.since(since).0 >= window.0 << self.deceived)
     }
 
-    /// When both ends exchange what they believe, if that goes on to differ.
+    /// Returns the time of the next list exchange, if the views differ.
     fn next_swap(&self) -> Option<BootTime> {
         self.differs.map(|since| since + Micros(DIFFERS_FOR.0 << self.swaps))
     }
 
-    /// Whether it is time for that; the next time is later.
+    /// Returns `true` if a list exchange is due, and backs off the next one.
     pub(super) fn swaps(&mut self, now: BootTime) -> bool {
         let due = self.connected && self.next_swap().is_some_and(|at| at <= now);
         if due {
@@ -81,18 +83,18 @@ impl Edge {
         due
     }
 
-    /// When something is to be done about it if nothing comes over it.
+    /// Returns the next time at which this edge needs attention if nothing arrives.
     pub(super) fn next_look(&self, now: BootTime, window: Micros) -> BootTime {
         let look = self.pulse.next_look(now, Micros(window.0 << self.deceived));
         self.next_swap().map_or(look, |swap| swap.min(look))
     }
 
-    /// Whether time changes nothing about it as long as pings are answered.
+    /// Returns `true` if no timer affects this edge as long as pings are answered.
     pub(super) fn is_steady(&self) -> bool {
         self.connected && self.deceived == 0 && self.outlived.is_none() && self.differs.is_none()
     }
 
-    /// Its silence was none.
+    /// Records a false alarm: the edge timed out although the peer was alive.
     pub(super) fn deceives(&mut self, now: BootTime) {
         self.deceived = (self.deceived + 1).min(DECEIVED_MAX);
         self.trusted = now + TRUSTED_AFTER;
@@ -105,7 +107,7 @@ impl Edge {
         }
     }
 
-    /// Looks at it now instead of at its next turn.
+    /// Schedules a probe now instead of at the next period.
     pub(super) fn check(&mut self, now: BootTime) {
         if self.connected && self.pulse.awaiting.is_none() {
             self.pulse.awaiting = Some(now);
@@ -113,34 +115,34 @@ impl Edge {
         }
     }
 
-    /// Whether time alone changes nothing about it.
+    /// Returns `true` if no timer affects this edge.
     fn rests(&self) -> bool {
         !self.connected && self.pulse.awaiting.is_none() && self.deceived == 0
     }
 
-    /// Whether it is like one that has never been.
+    /// Returns `true` if the edge is equivalent to a new one and need not be stored.
     fn is_blank(&self, now: BootTime) -> bool {
         self.rests() && self.dials == 0 && self.swaps == 0 && self.next_dial <= now
     }
 }
 
-/// Edges to members of our cluster, by their numbers. One that is not here is blank.
+/// Edges to members of our cluster, by member index. A missing entry is a blank edge.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Edges {
-    /// Those that have to be looked at as time passes.
+    /// Edges that must be checked on each tick.
     active: BTreeMap<u32, Edge>,
-    /// Those of which something is remembered.
+    /// Idle edges that still hold back-off state.
     resting: BTreeMap<u32, Edge>,
     connected: Vec<(MemberId, u32)>,
 }
 
 impl Edges {
-    /// How many are connected.
+    /// Returns the number of connected edges.
     pub(super) fn connected(&self) -> usize {
         self.connected.len()
     }
 
-    /// The number of one that is connected, if there are few.
+    /// Returns the index of a connected member. Searches only if there are few connections.
     pub(super) fn find(&self, id: MemberId) -> Option<u32> {
         let few = Some(&self.connected).filter(|connected| connected.len() <= FEW)?;
         few.iter().find(|(connected, _)| *connected == id).map(|(_, at)| *at)
@@ -150,7 +152,8 @@ impl Edges {
         self.active.get(&at).or_else(|| self.resting.get(&at))
     }
 
-    /// To change it. Whether it is connected is changed by [`Self::connect`] and [`Self::sever`] alone.
+    /// Returns the edge for modification, making it active. Only [`Self::connect`] and [`Self::sever`] may
+    /// change `connected`.
     pub(super) fn get_mut(&mut self, at: u32, now: BootTime) -> &mut Edge {
         let resting = &mut self.resting;
         let found = || resting.remove(&at).unwrap_or_else(|| Edge::new(now));
@@ -161,7 +164,7 @@ impl Edges {
         self.active.get(&at).is_some_and(|edge| edge.connected)
     }
 
-    /// Whether it is to be dialled, if it is wanted.
+    /// Returns `true` if the member is not connected and its redial delay has passed.
     pub(super) fn is_due(&self, at: u32, now: BootTime) -> bool {
         self.get(at).is_none_or(|edge| !edge.connected && edge.next_dial <= now)
     }
@@ -175,7 +178,7 @@ impl Edges {
         }
     }
 
-    /// The connection is gone.
+    /// Marks the edge as disconnected.
     pub(super) fn sever(&mut self, at: u32, now: BootTime) -> &mut Edge {
         self.connected.retain(|(_, connected)| *connected != at);
         let edge = self.get_mut(at, now);
@@ -189,7 +192,7 @@ impl Edges {
         self.resting.remove(&at);
     }
 
-    /// Those that have to be looked at.
+    /// Iterates over the active edges.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &Edge)> {
         self.active.iter().map(|(at, edge)| (*at, edge))
     }
@@ -198,7 +201,7 @@ impl Edges {
         self.active.iter_mut().map(|(at, edge)| (*at, edge))
     }
 
-    /// Time has passed: those that rest need no looks.
+    /// Moves idle edges out of the active set, so that ticks skip them.
     pub(super) fn put_to_rest(&mut self, now: BootTime) {
         if self.active.len() == self.connected.len() {
             return;

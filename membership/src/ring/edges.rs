@@ -1,4 +1,4 @@
-//! Probes over one connection, and what their silence means.
+//! Probing of all connections, and detection of isolation and of failed outsiders.
 
 use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::MemberId;
@@ -8,12 +8,12 @@ use super::pulse::Pace;
 use super::{Edge, Ring, RingConfig, counts_as_living};
 use crate::{Liveness, MembershipOutput};
 
-/// Edges at which the period is the configured one; with more, each is probed less often, so that the bytes of a member
-/// do not grow with their number.
+/// Number of edges up to which the configured period applies. With more, each is probed less often, so that a
+/// member's traffic stays constant.
 const EDGES_REFERENCE: u64 = 8;
 
 impl Ring {
-    /// The period of each edge at the present number of them.
+    /// Returns the probe period per edge for the current number of edges.
     pub(super) fn period(&self) -> Micros {
         let connected = self.edges.connected() as u64;
         Micros(self.config.period.0 * connected.max(EDGES_REFERENCE) / EDGES_REFERENCE)
@@ -24,11 +24,11 @@ impl Ring {
         Pace { period: self.period(), soon: retry, retry: self.health.stretched(retry), window }
     }
 
-    /// Sends what is due.
+    /// Sends the pings that are due.
     pub(super) fn probe(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let (own, pace, view) = (self.own.id, self.pace(), self.view_digest());
         let mut sequence = self.calm.sequence;
-        // Ids are far away in memory, so only those of edges that may be due are looked up.
+        // Looking up an id is likely a cache miss, so do it only for edges that may be due.
         let mut look = |id: &dyn Fn() -> MemberId, edge: &mut Edge| {
             if !edge.connected || edge.pulse.next_ping > now + pace.soon {
                 return;
@@ -59,14 +59,14 @@ impl Ring {
         let (alive, theirs) = match probe {
             Probe::Ping { sequence, heard_you, view: theirs } => {
                 out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence, view } });
-                // A ping of one that does not hear us proves only half of a link.
+                // A ping from a peer that does not receive from us proves only one direction of the link.
                 (heard_you, theirs)
             }
             Probe::Pong { view: theirs, .. } => (true, theirs),
-            // They measure a way, and carry no view.
+            // Echoes measure latency and carry no view digest.
             Probe::Echo { .. } | Probe::Echoed { .. } => return,
         };
-        // Outsiders believe something of others.
+        // An outsider's digest covers another cluster, so it is not compared.
         let differs = theirs != view && !self.outsiders.contains_key(&from);
         let edge = if alive { self.heard(now, from, out) } else { self.edge_mut(from, now) };
         let Some(edge) = edge else { return };
@@ -77,7 +77,7 @@ impl Ring {
         }
     }
 
-    /// A sign of life over a connection, which is returned.
+    /// Records a sign of life from a peer and returns its edge.
     pub(super) fn heard(
         &mut self,
         now: BootTime,
@@ -96,7 +96,7 @@ impl Ring {
             out.push(MembershipOutput::CutOff(false));
         }
         let (ours, pace) = (self.own.id < from, self.pace());
-        // Who is at the other end is found first, because what follows needs more than the edge.
+        // Look up the peer first, because the code below borrows more than the edge.
         let at = self.peer(from);
         let edge = match at {
             Some(at) => self.edges.get_mut(at, now),
@@ -107,7 +107,8 @@ impl Ring {
         Some(edge)
     }
 
-    /// Whoever hears nobody is more likely cut off than a witness of a massacre.
+    /// Marks this member as cut off if all its edges are silent: that is more likely than all peers failing
+    /// at once.
     pub(super) fn judge_isolation(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         if self.cut_off.is_some() {
             return;
@@ -119,7 +120,7 @@ impl Ring {
             let all = peers.chain(outsiders.map(|outsider| (None, &outsider.edge)));
             all.filter(|(_, edge)| edge.connected || edge.pulse.awaiting.is_some())
         };
-        // Mostly none is, and nothing else has to be looked at.
+        // Fast path: usually no edge is silent.
         if !all_edges().any(|(_, edge)| edge.is_silent(now, window)) {
             return;
         }
@@ -128,14 +129,15 @@ impl Ring {
             edges += 1;
             silent += u32::from(edge.is_silent(now, window));
         }
-        // With one edge alone it cannot be told who is cut off; the other is believed dead then.
+        // With a single edge there is no way to know which end is cut off, so the peer is declared dead
+        // instead.
         if edges >= 2 && silent == edges {
             self.cut_off = Some(now);
             out.push(MembershipOutput::CutOff(true));
         }
     }
 
-    /// Outsiders have no other observers here: what this member sees is what it believes.
+    /// Updates the liveness of outsiders from this member's probes alone; they have no other observers here.
     pub(super) fn judge_outsiders(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         if self.cut_off.is_some() {
             return;

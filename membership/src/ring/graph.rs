@@ -1,8 +1,8 @@
-//! Who observes whom: rings over the members, each in an order of its own.
+//! The monitoring topology: several rings over the members, each in a different pseudo-random order.
 //!
-//! Both neighbours on a ring observe each other, so a member has about twice as many observers as there are rings, and
-//! they are spread over the whole cluster: an expander, on which news reaches everybody in a few steps (Rapid, Suresh et
-//! al. 2018).
+//! Ring neighbours observe each other, so a member has about twice as many observers as there are rings,
+//! spread over the whole cluster. The result is an expander graph, on which a rumor reaches every member in a
+//! few hops (Rapid, Suresh et al. 2018).
 
 use std::collections::BTreeSet;
 
@@ -10,32 +10,33 @@ use codeco_protocol::ids::MemberId;
 
 use super::roster::{Bits, Roster};
 
-/// A search that has come so far from its start is met by others soon.
+/// Number of members that the first search visits. Later searches soon run into a region of this size.
 const BALL: usize = 256;
 
-/// Neighbours of each member, by number.
+/// The neighbours of each member, by member index.
 #[derive(Debug)]
 pub(super) struct Graph {
     rings: u64,
     mesh_max: usize,
     members: Bits,
     len: usize,
-    /// Where the neighbours of each begin in `near`; one more at the end.
+    /// Offset of each member's neighbours in `adjacency`, plus a final end offset.
     starts: Vec<u32>,
     near: Vec<u32>,
 }
 
-/// How far one comes on a graph from some member.
+/// Result of a reachability search from one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Reach {
-    /// Members that live, and that nothing leads to. Sorted.
+    /// Alive members that no path leads to. Sorted.
     pub(super) unreached: Vec<u32>,
-    /// How many are reached, with those that do not live but are neighbours of one that is.
+    /// Number of members reached, including dead or departed neighbours of a reached member.
     pub(super) reached: usize,
 }
 
 impl Graph {
-    /// The graph over `members`: a full mesh up to `mesh_max` of them, `rings` rings beyond. Equal for equal members.
+    /// Builds the graph over `members`: a full mesh for up to `mesh_max` members, otherwise `rings` rings.
+    /// Equal member sets give equal graphs.
     pub(super) fn over(roster: &Roster, members: &Bits, rings: u64, mesh_max: usize) -> Self {
         let all: Vec<u32> = members.iter().collect();
         let mut next_to: Vec<Vec<u32>> = Vec::new();
@@ -71,7 +72,7 @@ impl Graph {
         Self { rings, mesh_max, members: members.clone(), len: all.len(), starts, near }
     }
 
-    /// Whether this is the graph over these.
+    /// Returns `true` if this graph was built from the same members and parameters.
     pub(super) fn is_over(&self, members: &Bits, rings: u64, mesh_max: usize) -> bool {
         self.rings == rings && self.mesh_max == mesh_max && self.members == *members
     }
@@ -89,22 +90,22 @@ impl Graph {
         bound(at as usize)..bound(at as usize + 1)
     }
 
-    /// Its neighbours, sorted; none if the graph does not hold it.
+    /// Returns the member's neighbours, sorted; empty if it is not in the graph.
     pub(super) fn near(&self, at: u32) -> &[u32] {
         &self.near[self.range(at)]
     }
 
-    /// Where the edge from one to the other is in `near`.
+    /// Returns the position of the edge from `a` to `b` in `adjacency`.
     fn edge(&self, a: u32, b: u32) -> Option<usize> {
         self.near(a).binary_search(&b).ok().map(|at| self.range(a).start + at)
     }
 
-    /// How far one comes from `start`, which lives, through others that do, over edges that are not `broken`. `absent`:
-    /// members of the graph that do not live.
+    /// Computes reachability from the alive member `start`, through alive members and over edges that are not
+    /// `broken`. `absent` holds the graph's dead or departed members.
     ///
-    /// Every ring goes through all members, so the whole graph is connected, and whatever is separate now has a broken edge
-    /// or a neighbour that is absent. So it is enough to search from there, until that search meets the one from the start
-    /// or ends: where little is broken, it looks at few.
+    /// Every ring passes through all members, so the intact graph is connected, and any separated part must
+    /// border a broken edge or an absent member. It is therefore enough to search from those borders until
+    /// the search meets the region around `start` or runs out. With few failures, few members are visited.
     pub(super) fn reach(
         &self,
         start: u32,
@@ -155,14 +156,14 @@ impl Graph {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Seen {
     Not,
-    /// By the search that runs.
+    /// Visited by the current search.
     Now,
     Reached,
     Unreached,
     Absent,
 }
 
-/// How a search ended: it met what is reached, there was nothing more, or it has found as many as it should.
+/// Outcome of a search: it met a reached member, ran out of members, or hit its size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     Met,
@@ -210,7 +211,7 @@ impl Search<'_> {
         }
     }
 
-    /// Whether an unbroken edge leads from one that is reached to this one.
+    /// Returns `true` if an unbroken edge connects this member to a reached one.
     fn touches(&self, at: u32) -> bool {
         let lives = |seen| !matches!(seen, Seen::Absent | Seen::Unreached);
         let mut edges = self.graph.range(at);
@@ -218,7 +219,8 @@ impl Search<'_> {
     }
 }
 
-/// Where a member stands on a ring: a mix of both (SplitMix64), so that orders have nothing to do with each other.
+/// Returns a member's position on a ring: a hash of both (SplitMix64), so that the rings' orders are
+/// independent.
 fn place(member: MemberId, ring: u64) -> u64 {
     let [high, low] = halves(member);
     mix(mix(low ^ ring.wrapping_mul(0x9e37_79b9_7f4a_7c15)) ^ high)
@@ -252,7 +254,7 @@ mod tests {
         Graph::over(&roster, &all, 4, 16)
     }
 
-    /// The same by the plain search over everything.
+    /// Reference implementation: a plain search over the whole graph.
     fn plain(graph: &Graph, start: u32, absent: &BTreeSet<u32>, broken: &BTreeSet<(u32, u32)>) -> Reach {
         let (mut reached, mut queue) = (BTreeSet::from([start]), vec![start]);
         while let Some(at) = queue.pop() {

@@ -1,22 +1,22 @@
-//! How far a member trusts itself to judge others.
+//! Lifeguard's local health multiplier.
 //!
-//! A member that has too little time sees silence where there is none. So one whose ticks come late, that is called silent
-//! although it lives, or that has called others silent who live, waits longer before it says so again (Lifeguard: Dadgar,
-//! Phillips, Currey, «Lifeguard: Local Health Awareness for More Accurate Failure Detection», DSN 2018). Without this,
-//! an overloaded cluster votes, contradicts and votes again until it does nothing else.
+//! An overloaded member sees timeouts that are its own fault. A member therefore lengthens its timeouts if
+//! its ticks are late, if it is falsely suspected, or if it has falsely suspected others (Lifeguard: Dadgar,
+//! Phillips, Currey, «Lifeguard: Local Health Awareness for More Accurate Failure Detection», DSN 2018).
+//! Without this, an overloaded cluster would spend all its time on votes and refutations.
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Spans are stretched by one more than this at most.
+/// Maximum multiplier. Timeouts are scaled by the multiplier plus one.
 const STRAIN_MAX: u64 = 7;
-/// A process that has just started has much else to do.
+/// Initial multiplier: a process is busy right after it starts.
 const STRAIN_FIRST: u64 = 3;
-/// Strain grows by one in this time at most.
+/// Minimum time between increments of the multiplier.
 const GROWS_EVERY: Micros = Micros::from_millis(500);
-/// And falls by one after so long without a sign of it.
+/// Time without a sign of overload after which the multiplier is decremented.
 const FALLS_AFTER: Micros = Micros::from_secs(2);
 
-/// Strain of this member.
+/// The local health multiplier of this member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Health {
     strain: u64,
@@ -29,7 +29,7 @@ impl Health {
         Self { strain: STRAIN_FIRST, grown: now, falls: now + FALLS_AFTER }
     }
 
-    /// A sign that this member, not another, is slow.
+    /// Records evidence that this member, rather than a peer, is slow.
     pub(super) fn suffers(&mut self, now: BootTime) {
         self.falls = now + FALLS_AFTER;
         if now.since(self.grown) >= GROWS_EVERY {
@@ -38,7 +38,7 @@ impl Health {
         }
     }
 
-    /// Time has passed.
+    /// Decrements the multiplier for the time that has passed.
     pub(super) fn recovers(&mut self, now: BootTime) {
         while self.strain > 0 && now >= self.falls {
             self.strain -= 1;
@@ -46,17 +46,17 @@ impl Health {
         }
     }
 
-    /// When time alone changes it next.
+    /// Returns the time of the next decrement.
     pub(super) fn next_change(&self) -> Option<BootTime> {
         (self.strain > 0).then_some(self.falls)
     }
 
-    /// Whether this member is slower than one that has just started.
+    /// Returns `true` if the multiplier is above its initial value.
     pub(super) fn is_strained(&self) -> bool {
         self.strain > STRAIN_FIRST
     }
 
-    /// How long this is for a member as slow as this one.
+    /// Scales a timeout by the multiplier plus one.
     pub(super) fn stretched(&self, span: Micros) -> Micros {
         Micros(span.0.saturating_mul(self.strain + 1))
     }

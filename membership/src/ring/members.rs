@@ -1,4 +1,5 @@
-//! What is known of everybody: little, because it is kept for each. What only few have is kept apart, by the others.
+//! The membership list. Entries are small because there is one per member; other modules store state that
+//! only a few members need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,28 +16,28 @@ use crate::Liveness;
 struct Entry {
     started: u64,
     refutations: u32,
-    /// `None` for this member itself, and for numbers that nobody has.
+    /// `None` for this member itself and for unused indices.
     liveness: Option<Liveness>,
 }
 
 const NOBODY: Entry = Entry { started: 0, refutations: 0, liveness: None };
-/// Until it is heard of, it counts as gone: unknown is never alive.
+/// A member counts as departed until its life is reported: an unknown member is never alive.
 const UNMET: Entry = Entry { started: 0, refutations: 0, liveness: Some(Liveness::Left) };
 
-/// Members of our cluster by number, with counts and sets instead of walks over all.
+/// The members of our cluster, by index. Counts and sets are maintained incrementally to avoid full scans.
 #[derive(Debug, Clone)]
 pub(super) struct Members {
     roster: Arc<Roster>,
     entries: Vec<Entry>,
     known: usize,
     vacant: Vec<u32>,
-    /// Not believed dead or gone, this member included.
+    /// Members that are alive or suspect, including this one.
     living: Bits,
     living_count: usize,
     suspects: BTreeSet<u32>,
     dead: BTreeSet<u32>,
     unmet: BTreeSet<u32>,
-    /// Sum over all that are alive or dead: a digest that a change of one changes by one term.
+    /// Sum of the hashes of all alive, suspect and dead members: a digest that can be updated per member.
     sum: u64,
 }
 
@@ -44,7 +45,7 @@ pub(super) fn counts_as_living(liveness: Liveness) -> bool {
     matches!(liveness, Liveness::Alive | Liveness::Suspect)
 }
 
-/// The term of one member in a digest.
+/// Returns one member's contribution to the view digest.
 pub(super) fn term(member: MemberId, life: Life, dead: bool) -> u64 {
     let [high, low] = halves(member);
     let lived = mix(life.started ^ (u64::from(life.refutations) << 1) ^ u64::from(dead));
@@ -52,12 +53,12 @@ pub(super) fn term(member: MemberId, life: Life, dead: bool) -> u64 {
 }
 
 impl Members {
-    /// Nobody but this member, whose number is 0.
+    /// Creates a list that contains only this member, at index 0.
     pub(super) fn alone(own: MemberId) -> Self {
         Self::nobody(Arc::new(Roster::new(vec![own])), 0)
     }
 
-    /// All of a roster, nothing being known of their lives. `me`: the number of this member.
+    /// Creates a list of all members of `roster`, with unknown lives. `me` is this member's index.
     pub(super) fn all(roster: Arc<Roster>, me: u32) -> Self {
         let mut members = Self::nobody(roster, me);
         members.entries.fill(UNMET);
@@ -89,17 +90,17 @@ impl Members {
         &self.roster
     }
 
-    /// How many others are known.
+    /// Returns the number of other members known.
     pub(super) fn known(&self) -> usize {
         self.known
     }
 
-    /// The number of another member.
+    /// Returns the index of another member.
     pub(super) fn find(&self, id: MemberId) -> Option<u32> {
         self.roster.find(id).filter(|at| self.entries[*at as usize].liveness.is_some())
     }
 
-    /// The same; faster if it is the one after `before`, as in lists.
+    /// Like `find`, but faster if the member's index follows `before`, as is usual in lists.
     pub(super) fn find_after(&self, before: u32, id: MemberId) -> Option<u32> {
         let next = before as usize + 1;
         let is_next = next < self.entries.len() && self.roster.id(before + 1) == id;
@@ -119,12 +120,12 @@ impl Members {
         self.entries[at as usize].liveness.unwrap_or(Liveness::Left)
     }
 
-    /// Whether it is not believed dead or gone.
+    /// Returns `true` if the member is alive or suspect.
     pub(super) fn lives(&self, at: u32) -> bool {
         self.living.holds(at as usize)
     }
 
-    /// Others with what is believed of them.
+    /// Iterates over the other members and their liveness.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, Liveness)> {
         let entries = (0_u32..).zip(&self.entries);
         entries.filter_map(|(at, entry)| entry.liveness.map(|liveness| (at, liveness)))
@@ -146,17 +147,17 @@ impl Members {
         &self.dead
     }
 
-    /// Those of whose lives nobody has told.
+    /// Returns the members whose life has not been reported yet.
     pub(super) fn unmet(&self) -> &BTreeSet<u32> {
         &self.unmet
     }
 
-    /// See [`term`].
+    /// Returns the sum of [`term`] over the other members.
     pub(super) fn sum(&self) -> u64 {
         self.sum
     }
 
-    /// One more, of whose life nothing is known.
+    /// Adds a member whose life is unknown.
     pub(super) fn add(&mut self, id: MemberId) {
         let at = self.roster.find(id).or_else(|| {
             let at = self.vacant.last().copied()?;
@@ -173,7 +174,7 @@ impl Members {
         self.known += 1;
     }
 
-    /// As if it had never been.
+    /// Removes a member and frees its index.
     pub(super) fn remove(&mut self, at: u32) {
         self.change(at, NOBODY);
         self.vacant.push(at);

@@ -1,26 +1,28 @@
-//! Membership over kept connections: neighbours on rings observe each other, and several of them agree on a death.
+//! Membership and failure detection over long-lived connections. Ring neighbours observe each other, and
+//! several observers must agree before a member is declared dead.
 //!
-//! Why not probe members at random, as SWIM does: over QUIC each pair that ever talks costs a connection. So each member
-//! keeps about eight, probes them in turn, and tells everybody along them when one falls silent. The rules and their
-//! reasons are in the files of this folder:
+//! SWIM probes random members, but over QUIC every pair that communicates costs a connection. Instead, each
+//! member keeps about eight connections, probes them in turn, and disseminates a vote over them when one
+//! times out. The submodules hold the rules and their reasons:
 //!
 //! | file | concept |
 //! |---|---|
-//! | `members`, `roster` | what is known of everybody, by numbers in place of ids |
-//! | `graph` | who observes whom |
-//! | `pulse` | signs of life over one connection |
-//! | `edge` | what else is known of it |
-//! | `edges` | probes over all, and when one counts as silent; «I am cut off» |
-//! | `calm` | the same while nothing else happens |
-//! | `health` | how far a member trusts itself to judge others |
-//! | `votes`, `verdicts` | votes of observers, and when they make a death |
-//! | `contact` | whom to be connected to; rumors passed on; lists of the dead exchanged |
+//! | `members`, `roster` | the membership list, with indices in place of ids |
+//! | `graph` | the monitoring topology |
+//! | `probe_state` | probe timing of one connection |
+//! | `edge` | other state of one connection |
+//! | `probing` | probing all connections; detecting that this member is cut off |
+//! | `fast_path` | probing in the steady state |
+//! | `health` | Lifeguard's local health multiplier |
+//! | `votes`, `suspicion` | observers' votes, refutation, and declaring members dead |
+//! | `contact` | connection management, rumor dissemination, exchange of member lists |
 //!
-//! What a member does in a second must not depend on how many there are: nothing that time alone sets off walks over all
-//! of them. So there are sets of those that something is to be done about, and only what changes one member, or the view
-//! as a whole, costs more.
+//! A member's work per second must not depend on the cluster size, so no timer triggers a scan of all
+//! members. Members that need attention are tracked in sets. Only a change to a member or to the whole view
+//! costs more.
 //!
-//! Members of other clusters, and hubs, are *outsiders*: observed by whoever is connected to them, alone.
+//! Hubs and members of other clusters are *outsiders*. Each member connected to one monitors it
+//! independently.
 
 mod calm;
 mod contact;
@@ -49,37 +51,39 @@ use members::{Members, counts_as_living, term};
 pub use roster::Shared;
 use votes::Votes;
 
-/// Most members of one cluster. Each costs every other about a hundred bytes: sixteen for what is believed of it, as many
-/// for its id, up to sixteen to find its number, and some fifty for its neighbours on the graph.
+/// Maximum number of members in a cluster. Each costs every other member about 100 bytes: 16 for its entry,
+/// 16 for its id, up to 16 in the id index, and about 50 for its neighbours in the graph.
 pub const MEMBERS_MAX: usize = 16_384;
-/// Most outsiders.
+/// Maximum number of outsiders.
 const OUTSIDERS_MAX: usize = 4_096;
 
-/// Times and sizes of the detector. The graph's must be the same at every member of a cluster.
+/// Failure detector settings. `rings` and `mesh_max` must be equal on all members of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RingConfig {
-    /// Rings; each member has about twice as many neighbours.
+    /// Number of rings; each member has about twice as many neighbours.
     pub rings: u64,
-    /// Up to so many members, all are neighbours.
+    /// Clusters up to this size use a full mesh.
     pub mesh_max: usize,
-    /// Between two probes of one edge, at eight edges; more edges are probed less often each.
+    /// Probe period of one edge, for up to eight edges. With more edges, each is probed less often.
     pub period: Micros,
-    /// An answer missing for this long is a vote.
+    /// Probe timeout: an observer votes against a member whose reply is overdue by this long.
     pub window: Micros,
-    /// Between two probes while an answer is missing.
+    /// Interval between probes while a reply is outstanding.
     pub retry: Micros,
-    /// Between the first vote and the verdict.
+    /// Suspicion timeout: the time from the first vote until the member can be declared dead.
     pub grace: Micros,
-    /// Quiet time of the view before the graph follows it; where it never rests, the graph follows after three times that.
+    /// Time for which the view must be stable before the graph is rebuilt. Under constant churn, it is
+    /// rebuilt after three times this.
     pub settle: Micros,
-    /// Between two attempts to reach some dead member.
+    /// Interval between attempts to reach a dead member.
     pub revive: Micros,
-    /// A tick later than this says that this process was held up: what it missed proves nothing.
+    /// A longer gap between ticks means that this process was stalled, so missed replies are not held against
+    /// peers.
     pub late: Micros,
 }
 
 impl RingConfig {
-    /// Fast detection.
+    /// Settings for fast detection.
     #[must_use]
     pub const fn lan() -> Self {
         Self {
@@ -95,7 +99,7 @@ impl RingConfig {
         }
     }
 
-    /// Few bytes: for links that are paid by what crosses them.
+    /// Settings for low traffic, for metered links.
     #[must_use]
     pub const fn metered() -> Self {
         Self {
@@ -114,10 +118,10 @@ impl RingConfig {
 struct OwnVote {
     stands: bool,
     number: u64,
-    /// Not again before, and how long to wait after the next.
+    /// Earliest time of the next vote, and the current back-off.
     next: BootTime,
     pause: Micros,
-    /// To be withdrawn at.
+    /// Time at which the vote is to be withdrawn.
     withdraw: Option<BootTime>,
 }
 
@@ -130,61 +134,61 @@ struct Outsider {
 }
 
 impl Outsider {
-    /// Whether time changes nothing about it as long as pings are answered.
+    /// Returns `true` if no timer affects this outsider as long as pings are answered.
     fn is_steady(&self) -> bool {
         if self.edge.connected { self.liveness == Liveness::Alive } else { !counts_as_living(self.liveness) }
     }
 }
 
-/// See the module.
+/// The membership core of one member. See the module documentation.
 #[derive(Debug, Clone)]
 pub struct Ring {
     config: RingConfig,
     own: Identity,
     life: Life,
     members: Members,
-    /// The number of this member.
+    /// Index of this member.
     me: u32,
     edges: Edges,
     outsiders: BTreeMap<MemberId, Outsider>,
     votes: Votes,
     own_votes: BTreeMap<u32, OwnVote>,
-    /// On whom one of them stands.
+    /// Members against which our own vote is active.
     accusing: BTreeSet<u32>,
-    /// Who has contradicted last, and when. Forgotten when it is of no use any more.
+    /// Time of each member's last refutation. Expired entries are removed.
     refuted: BTreeMap<u32, BootTime>,
     accused: BTreeMap<u32, BootTime>,
     unreachable: BTreeMap<u32, BootTime>,
-    /// Over the members not believed dead, as they were when the view last settled.
+    /// The graph over the members that were alive or suspect when the view last settled.
     graph: Arc<Graph>,
     shared: Option<Arc<Shared>>,
-    /// Members of the graph that are believed dead or gone.
+    /// Members of the graph that are dead or have left.
     absent: BTreeSet<u32>,
-    /// How far the graph leads from here, until something changes that.
+    /// Cached reachability from this member; `None` after a change.
     reach: Option<Reach>,
-    /// When the view changed first and last, until the graph has followed.
+    /// Times of the first and last view change since the graph was rebuilt.
     unsettled: Option<(BootTime, BootTime)>,
     cut_off: Option<BootTime>,
-    /// This member's part in [`Ring::view_digest`].
+    /// This member's contribution to [`Ring::view_digest`].
     own_term: u64,
     next_revive: BootTime,
     health: Health,
-    /// All edges are not checked again before this.
+    /// Earliest time at which all edges may be probed at once again.
     next_check: BootTime,
     calm: Calm,
 }
 
 impl Ring {
-    /// A member that knows nobody yet. `started` must be higher than in any earlier life of it; `seed` decides whom it
-    /// dials when it has the choice.
+    /// Creates a ring that knows no other members. `started` must be higher than in any earlier life of this
+    /// member. `seed` seeds the random choice of members to dial.
     #[must_use]
     pub fn new(config: RingConfig, own: Identity, started: u64, seed: u64, now: BootTime) -> Self {
         let members = Members::alone(own.id);
         Self::with_members(config, own, started, seed, now, (members, 0, None))
     }
 
-    /// A member that has been told of all members of `shared`, as by [`MembershipInput::Known`], and shares with others what
-    /// does not differ between them. `None` if it is none of them itself.
+    /// Creates a ring that knows all members of `shared`, as if by [`MembershipInput::Known`], and shares the
+    /// roster and graphs with other rings. Returns `None` if `own` is not one of those members.
     #[must_use]
     pub fn sharing(
         config: RingConfig,
@@ -238,7 +242,7 @@ impl Ring {
         }
     }
 
-    /// As if it had been told that all whom it knows live in this life, and had got used to it.
+    /// Marks all known members as alive in `life`, and rebuilds the graph.
     pub fn believe_all(&mut self, life: Life) {
         self.rouse();
         for at in self.members.iter().map(|(at, _)| at).collect::<Vec<u32>>() {
@@ -284,7 +288,7 @@ impl Ring {
         let peers = self.edges.iter_mut().map(|(_, edge)| edge);
         for edge in peers.chain(self.outsiders.values_mut().map(|outsider| &mut outsider.edge)) {
             if late && edge.pulse.awaiting.is_some() {
-                // This process was held up, so it has missed answers that came: every edge gets its window anew.
+                // This process was stalled and may have missed replies, so restart the probe timeout.
                 edge.pulse.awaiting = Some(now);
             }
             edge.forgive(now);
@@ -302,7 +306,7 @@ impl Ring {
         }
     }
 
-    /// From now on [`Calm`] does what there is to do.
+    /// Hands probing over to [`Calm`].
     fn settle(&mut self) {
         let terms = self.terms();
         let peers = self.edges.iter().map(|(at, edge)| (self.members.id(at), edge.pulse));
@@ -311,7 +315,7 @@ impl Ring {
         self.calm.settle(terms, peers, outsiders);
     }
 
-    /// Something else has to be done.
+    /// Leaves the fast path and copies its probe state back to the edges.
     fn rouse(&mut self) {
         let peers = self.edges.iter_mut().map(|(_, edge)| edge);
         let outsiders = self.outsiders.values_mut().map(|outsider| &mut outsider.edge);
@@ -327,9 +331,9 @@ impl Ring {
         Terms { until, own, view, pace: self.pace(), window: self.window(), late }
     }
 
-    /// Whether words on some member, or what they have led to, wait for time to pass.
+    /// Returns `true` if a suspicion, an accusation or a resulting change is waiting on a timer.
     fn is_in_doubt(&self) -> bool {
-        // Words that were withdrawn, or have led to a verdict, are kept, and need no looks.
+        // Votes that were withdrawn or have led to a death are retained, but need no timer.
         !self.members.suspects().is_empty()
             || !self.accused.is_empty()
             || !self.unreachable.is_empty()
@@ -338,7 +342,8 @@ impl Ring {
             || self.accusing.iter().any(|at| self.members.liveness(*at) == Liveness::Alive)
     }
 
-    /// Whether nothing has to be done before the next look at the dead, if all answer.
+    /// Returns `true` if, as long as all peers answer, only probing is needed until dead members are next
+    /// redialled.
     fn is_calm(&self) -> bool {
         !self.is_in_doubt()
             && self.accusing.is_empty()
@@ -348,14 +353,14 @@ impl Ring {
             && self.is_in_contact()
     }
 
-    /// What is believed of every member known.
+    /// Returns every known member with its liveness.
     #[must_use]
     pub fn members(&self) -> Vec<(Identity, Liveness)> {
         let peers = self.members.iter().map(|(at, liveness)| (self.identity(at), liveness));
         peers.chain(self.outsiders.values().map(|o| (o.identity.clone(), o.liveness))).collect()
     }
 
-    /// Members believed alive, and when their present life began; 0 where that is not known.
+    /// Returns the alive members with the start time of their current life, or 0 if that is unknown.
     #[must_use]
     pub fn living_since(&self) -> Vec<(MemberId, u64)> {
         let peers = self.members.iter().filter(|(_, liveness)| *liveness == Liveness::Alive);
@@ -366,20 +371,20 @@ impl Ring {
             .collect()
     }
 
-    /// How many other members of the own cluster are believed alive, suspected, and believed dead.
+    /// Returns the numbers of alive, suspect and dead members of our cluster, excluding this one.
     #[must_use]
     pub fn counts(&self) -> (usize, usize, usize) {
         let suspects = self.members.suspects().len();
         (self.members.living_count() - 1 - suspects, suspects, self.members.dead().len())
     }
 
-    /// Whether this member hears nobody although it should.
+    /// Returns `true` if this member has lost contact with all its peers.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         self.cut_off.is_some()
     }
 
-    /// When [`MembershipInput::Tick`] is due next.
+    /// Returns the time at which [`MembershipInput::Tick`] is next due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
         if let Some(at) = self.calm.next_tick(now) {
@@ -395,14 +400,14 @@ impl Ring {
         terms.next_tick(now, connected.map(|edge| edge.next_look(now, window)))
     }
 
-    /// Life and liveness of a member of the own cluster, for a view of its freshness.
+    /// Returns the liveness of a cluster member or outsider, or `None` if it is unknown.
     #[must_use]
     pub fn liveness(&self, member: MemberId) -> Option<Liveness> {
         let peer = self.members.find(member).map(|at| self.members.liveness(at));
         peer.or_else(|| self.outsiders.get(&member).map(|outsider| outsider.liveness))
     }
 
-    /// Of a member of our cluster: the cluster is ours, so only its id is kept.
+    /// Returns the identity of a member of our cluster. Only the id is stored, because the role equals ours.
     fn identity(&self, at: u32) -> Identity {
         Identity { role: self.own.role.clone(), id: self.members.id(at) }
     }
@@ -411,12 +416,13 @@ impl Ring {
         identity.cluster().is_some() && identity.cluster() == self.own.cluster()
     }
 
-    /// How long an answer may be missing, at this member as it is now.
+    /// Returns the probe timeout, scaled by the local health multiplier.
     fn window(&self) -> Micros {
         self.health.stretched(self.config.window)
     }
 
-    /// The number of another member; those that speak are mostly connected, and then nothing else has to be looked at.
+    /// Returns the index of another member. Senders are usually connected, so the few edges are searched
+    /// first.
     fn peer(&self, member: MemberId) -> Option<u32> {
         self.edges.find(member).or_else(|| self.members.find(member))
     }
@@ -436,7 +442,7 @@ impl Ring {
     fn follow_graph(&mut self) {
         let (roster, living) = (self.members.roster(), self.members.living());
         let RingConfig { rings, mesh_max, .. } = self.config;
-        // One that has come to know more members shares with nobody any more.
+        // A ring that has added members has its own roster and can no longer use the shared graphs.
         let shared = self.shared.as_ref().filter(|shared| Arc::ptr_eq(&shared.roster, roster));
         self.graph = match shared {
             Some(shared) => shared.graph(living, rings, mesh_max),
@@ -446,12 +452,12 @@ impl Ring {
         self.reach = None;
     }
 
-    /// Whether the graph says that we are to be connected to this member.
+    /// Returns `true` if the member is our neighbour in the graph.
     fn wants(&self, at: u32) -> bool {
         self.graph.near(self.me).binary_search(&at).is_ok()
     }
 
-    /// Changes what is believed of a member of our cluster.
+    /// Sets the liveness of a member of our cluster.
     fn set(&mut self, now: BootTime, at: u32, liveness: Liveness, out: &mut Vec<MembershipOutput>) {
         let before = self.members.liveness(at);
         if before == liveness {
@@ -479,7 +485,7 @@ impl Ring {
         }
     }
 
-    /// Tells a rumor to every connected member of our cluster but `from`.
+    /// Sends a rumor to every connected member of our cluster except `from`.
     fn spread(&self, rumor: &Rumor, from: Option<MemberId>, out: &mut Vec<MembershipOutput>) {
         for (at, _) in self.edges.iter().filter(|(_, edge)| edge.connected) {
             let to = self.members.id(at);

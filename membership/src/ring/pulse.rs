@@ -1,33 +1,33 @@
-//! Signs of life over one connection, and when to ask for the next.
+//! Probe state of one connection: the last sign of life and the time of the next ping.
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// How a member looks at all its connections for now.
+/// The current probe intervals, common to all connections of a member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
-    /// Between two pings of one connection.
+    /// Interval between pings on one connection.
     pub(super) period: Micros,
-    /// What is due so soon is asked at once: to wake up for it would cost more than the ping.
+    /// A ping due within this time is sent at once, because a separate wake-up would cost more than the ping.
     pub(super) soon: Micros,
-    /// Between two pings while an answer is missing.
+    /// Interval between pings while a reply is outstanding.
     pub(super) retry: Micros,
-    /// Whoever was heard within a period and this is heard.
+    /// A peer counts as recently responsive for `period` plus this long.
     pub(super) window: Micros,
 }
 
 impl Pace {
-    /// How long after the last sign of life the end that does not ping waits for the next.
+    /// Returns the time that the passive end waits after a sign of life before it sends its own ping.
     fn latest(&self) -> Micros {
         Micros(self.period.0 + self.period.0 / 10 + 1)
     }
 }
 
-/// See the module.
+/// Probe state of one connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pulse {
-    /// Last sign of life.
+    /// Time of the last sign of life.
     pub(super) heard: BootTime,
-    /// Since when an answer is missing.
+    /// Time since which a reply is outstanding.
     pub(super) awaiting: Option<BootTime>,
     pub(super) next_ping: BootTime,
 }
@@ -37,8 +37,9 @@ impl Pulse {
         Self { heard: now, awaiting: None, next_ping: now }
     }
 
-    /// Asks now if that is due: then whether the other end was heard lately. One ping a period serves both ends: `ours` says
-    /// that this one sends it; the other does only if none came.
+    /// Returns `Some` if a ping is due now; the value is `true` if the peer was recently responsive. One ping
+    /// per period serves both ends: if `ours` is true this end sends it, otherwise it pings only if none
+    /// arrived.
     pub(super) fn asks(&mut self, now: BootTime, ours: bool, pace: &Pace) -> Option<bool> {
         let ahead = if ours && self.awaiting.is_none() { pace.soon } else { Micros(0) };
         if self.next_ping > now + ahead {
@@ -46,7 +47,7 @@ impl Pulse {
         }
         let late = self.heard + pace.latest();
         if self.awaiting.is_none() && !ours && now < late {
-            // Looked at again when it is late.
+            // Check again when the peer's ping is overdue.
             self.next_ping = late;
             return None;
         }
@@ -55,20 +56,21 @@ impl Pulse {
         Some(now.since(self.heard) <= Micros(pace.period.0 + pace.window.0))
     }
 
-    /// A sign of life.
+    /// Records a sign of life and schedules the next ping.
     pub(super) fn beats(&mut self, now: BootTime, ours: bool, pace: &Pace, rng: &mut fastrand::Rng) {
         let answered = self.awaiting.take().is_some();
         self.heard = now;
         if !ours {
             self.next_ping = now + pace.latest();
         } else if answered || self.next_ping <= now + pace.soon {
-            // Spread out, or connections made at one time would be looked at at one time for ever. Later than a period now
-            // and then, because pings also go before they are due.
+            // Add jitter, or connections opened together would be probed in step forever. The range extends
+            // beyond one period to make up for pings that are sent early.
             self.next_ping = now + Micros(rng.u64(pace.period.0 * 22 / 25..=pace.period.0 * 27 / 25));
         }
     }
 
-    /// When to look at it if nothing comes. `silent_after`: how long an answer may be missing.
+    /// Returns the next time at which this connection needs attention if nothing arrives. `silent_after` is
+    /// the probe timeout.
     pub(super) fn next_look(&self, now: BootTime, silent_after: Micros) -> BootTime {
         let silent = self.awaiting.map(|since| since + silent_after).filter(|from| *from > now);
         silent.map_or(self.next_ping, |from| from.min(self.next_ping))

@@ -1,4 +1,4 @@
-//! Numbers for members. Ids are long, so what is kept of a member is kept by the number it has here.
+//! Maps member ids to dense indices. Ids are long, so per-member state is stored by index.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,15 +7,15 @@ use codeco_protocol::ids::MemberId;
 
 use super::graph::{Graph, halves, mix};
 
-/// Graphs kept for others: views of members differ for moments only.
+/// Number of cached graphs. A few suffice, because members' views differ only briefly.
 const GRAPHS_MAX: usize = 16;
 
-/// A set of numbers.
+/// A bit set of indices.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Bits(Vec<u64>);
 
 impl Bits {
-    /// Room for numbers below `len`.
+    /// Creates an empty set with capacity for indices below `len`.
     pub(super) fn with_room(len: usize) -> Self {
         Self(vec![0; len.div_ceil(64)])
     }
@@ -40,17 +40,17 @@ impl Bits {
     }
 }
 
-/// Who has which number.
+/// A two-way map between member ids and indices.
 #[derive(Debug, Clone)]
 pub(super) struct Roster {
     ids: Vec<MemberId>,
-    /// Open addressing: numbers plus one, at the hash of their ids or the next free place; 0 is free. At least half are
-    /// free.
+    /// Open-addressing hash table with linear probing. A slot holds a member index plus one, or 0 if free. At
+    /// least half of the slots are free.
     index: Vec<u32>,
 }
 
 impl Roster {
-    /// Numbers in the order given.
+    /// Assigns indices in the order given.
     pub(super) fn new(ids: Vec<MemberId>) -> Self {
         let mut roster = Self { ids, index: Vec::new() };
         roster.build_index();
@@ -87,7 +87,7 @@ impl Roster {
         at
     }
 
-    /// Gives a number to another member.
+    /// Reassigns an index to another member.
     pub(super) fn replace(&mut self, at: u32, id: MemberId) {
         self.ids[at as usize] = id;
         self.build_index();
@@ -120,8 +120,8 @@ impl Roster {
     }
 }
 
-/// What rings of one process may have in common: the same members, and graphs over them. A simulation of many is small and
-/// fast with it; nothing behaves otherwise than without.
+/// A roster and graph cache shared by the rings of one process. It makes large simulations smaller and
+/// faster, and does not change behaviour.
 #[derive(Debug)]
 pub struct Shared {
     pub(super) roster: Arc<Roster>,
@@ -129,14 +129,14 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// For rings of these members.
+    /// Creates the shared state for rings of these members.
     #[must_use]
     pub fn new(members: impl IntoIterator<Item = MemberId>) -> Self {
         let roster = Arc::new(Roster::new(members.into_iter().collect()));
         Self { roster, graphs: Mutex::default() }
     }
 
-    /// The graph over `living`, made now if nobody has asked for it lately.
+    /// Returns the graph over `living`, building it if it is not cached.
     pub(super) fn graph(&self, living: &Bits, rings: u64, mesh_max: usize) -> Arc<Graph> {
         let mut graphs = self.graphs.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(graph) = graphs.iter().find(|graph| graph.is_over(living, rings, mesh_max)) {

@@ -20,7 +20,7 @@ fn life(started: u64, refutations: u32) -> Life {
     Life { started, refutations }
 }
 
-/// Member 1, at rest, connected to those named, all alive in life 1.
+/// Returns a healthy ring for member 1, connected to `others`, which are all alive in life 1.
 fn ring_of(others: &[u128]) -> Ring {
     let mut ring = Ring::new(RingConfig::lan(), member(1), 1, 7, ms(0));
     ring.health.recovers(ms(10_000));
@@ -133,7 +133,7 @@ fn membership_that_was_wrong_about_an_edge_waits_longer_before_it_says_so_again(
             assert!(at < silent_from + 20_000, "never");
         }
         waits.push(at - silent_from);
-        // It answers again, for so long that this member is at rest once more.
+        // The peer answers again, long enough for this member's health to recover.
         run(&mut ring, at + 50, at + 4_000, &[2, 3, 4]);
         at += 4_000;
     }
@@ -182,7 +182,7 @@ fn membership_holds_the_silence_of_an_earlier_life_against_no_later_one() {
     out.extend(feed(&mut ring, 4_000, MembershipInput::Rumor { from: MemberId(2), rumor }));
     out.extend(run(&mut ring, 4_050, 6_000, &[2, 3]));
     assert_eq!(changes(&out), [(4, Liveness::Suspect), (4, Liveness::Dead)]);
-    // It was killed and started again; nobody has closed the connection of its former process.
+    // The peer was killed and restarted; the connection to its old process is still open.
     let rumor = Rumor::Alive { member: member(4), life: life(2, 0) };
     let out = feed(&mut ring, 6_000, MembershipInput::Rumor { from: MemberId(2), rumor });
     assert_eq!(changes(&out), [(4, Liveness::Alive)]);
@@ -196,11 +196,11 @@ fn membership_holds_the_silence_of_an_earlier_life_against_no_later_one() {
     assert!(out.contains(&MembershipOutput::Dial(member(4))), "{out:?}");
     feed(&mut ring, 6_450, MembershipInput::Connected(member(4)));
     alive(&mut ring, 6_450, 4, life(2, 0));
-    // Others say what is not so, and it answers.
+    // Another member falsely reports a restart, but the peer answers.
     let rumor = Rumor::Alive { member: member(4), life: life(3, 0) };
     let mut out = feed(&mut ring, 7_000, MembershipInput::Rumor { from: MemberId(2), rumor });
     out.extend(run(&mut ring, 7_050, 9_000, &[2, 3, 4]));
-    // And this it says itself.
+    // Now the peer itself announces a restart.
     out.extend(alive(&mut ring, 9_000, 4, life(4, 0)));
     out.extend(run(&mut ring, 9_050, 12_000, &[2, 3]));
     assert!(!out.iter().any(|o| matches!(o, MembershipOutput::Outlived(_))), "{out:?}");
@@ -223,14 +223,15 @@ fn membership_looks_at_edges_made_at_one_time_one_after_the_other() {
     assert!(times.len() >= 4 && latest - earliest >= 500, "{first:?}");
 }
 
-/// How long after votes of all observers of a member it is dead to another, which is held up itself or not.
+/// Returns the time in ms from the votes of all observers of `target` until this member declares it dead. If
+/// `strained`, this member is overloaded.
 fn believed_after(strained: bool, others: &[u128], target: u128) -> u64 {
     let mut ring = ring_of(others);
     ring.follow_view();
     let answering: Vec<u128> = others.iter().copied().filter(|other| *other != target).collect();
     let at = 8_000;
     if strained {
-        // Its ticks come late, one after the other.
+        // Several ticks in a row are late.
         for late in (1_000..=at).step_by(700) {
             feed(&mut ring, late, MembershipInput::Tick);
         }
@@ -312,7 +313,7 @@ fn membership_that_hears_nobody_blames_itself_and_looks_for_others() {
 fn membership_that_was_held_up_gives_everybody_their_window_anew() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 2_000, &[2, 3, 4]);
-    // Pings are out, and nothing is read for 30 s.
+    // Pings are outstanding, and the process stalls for 30 s.
     let out = run(&mut ring, 32_000, 32_100, &[]);
     assert!(changes(&out).is_empty() && !ring.is_cut_off(), "{out:?}");
     let out = run(&mut ring, 32_100, 36_000, &[2, 3, 4]);
@@ -368,7 +369,7 @@ fn membership_forgets_whom_it_is_told_to() {
     assert_eq!(ring.members().len(), 1);
 }
 
-/// A random but reproducible life of a ring, as its outputs.
+/// Feeds a ring reproducible random inputs and returns its outputs.
 fn lived(mut ring: Ring, seed: u64, members: u128) -> Vec<Vec<MembershipOutput>> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut at = 0;
@@ -422,7 +423,7 @@ fn membership_that_shares_does_the_same_as_one_that_does_not() {
         let expected = lived(alone, seed, members);
         assert!(expected.iter().flatten().any(|o| matches!(o, MembershipOutput::Changed { .. })));
         assert_eq!(lived(sharing(), seed, members), expected);
-        // Now the graphs are there already.
+        // The second run finds the graphs in the cache.
         assert_eq!(lived(sharing(), seed, members), expected);
     }
 }
@@ -436,7 +437,7 @@ fn membership_tells_of_more_members_than_a_list_holds_in_several() {
     let mut learner = ring_of(&[]);
     feed(&mut teller, 0, MembershipInput::Connected(member(count)));
     feed(&mut learner, 0, MembershipInput::Connected(member(2)));
-    // The other end begins a later life, so it is told everything.
+    // The peer restarts, so it is sent the full lists.
     let rumor = Rumor::Alive { member: member(count), life: life(2, 0) };
     let out = feed(&mut teller, 0, MembershipInput::Rumor { from: MemberId(count), rumor });
     let mut lists = Vec::new();
@@ -462,7 +463,7 @@ fn membership_at_rest_keeps_and_looks_at_the_edges_of_its_neighbours_only() {
     let mut ring = Ring::sharing(RingConfig::lan(), member(1), 1, 7, ms(0), &shared).unwrap();
     ring.believe_all(life(1, 0));
     let neighbours: Vec<u128> = ring.graph.near(ring.me).iter().map(|at| ring.members.id(*at).0).collect();
-    // A connection to everybody comes and goes.
+    // A connection to every member is opened and closed.
     for id in 2..=2_000 {
         feed(&mut ring, 0, MembershipInput::Connected(member(id)));
         let parting = Parting::Unneeded;
@@ -475,7 +476,7 @@ fn membership_at_rest_keeps_and_looks_at_the_edges_of_its_neighbours_only() {
     assert_eq!(ring.edges.iter().count(), neighbours.len());
 }
 
-/// What happens to a member whose cluster is mostly at rest, in one step of 50 ms.
+/// Returns a random input, if any, for one 50 ms step in a mostly idle cluster.
 fn happens(rng: &mut fastrand::Rng, ring: &Ring, others: u128) -> Option<MembershipInput> {
     let (from, about) = (MemberId(rng.u128(2..=others)), MemberId(rng.u128(2..=others)));
     let known = |id| ring.members.find(id).map(|at| ring.members.life(at)).unwrap_or_default();

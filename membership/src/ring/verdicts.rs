@@ -1,7 +1,8 @@
-//! Votes of observers, and when they make a death.
+//! Suspicion and refutation: observers' votes, and the rules for declaring a member dead.
 //!
-//! A vote is a state, not a timer: it stands until its observer withdraws it, or its target contradicts with a later
-//! life. One observer may be wrong about its own link, so a death takes most of those who can see the target.
+//! A vote does not time out. It stays active until its observer withdraws it or its target refutes it with a
+//! later life. One observer's own link may be at fault, so a majority of the target's observers must vote
+//! before it is declared dead.
 
 use std::collections::BTreeSet;
 
@@ -14,28 +15,31 @@ use super::votes::Vote;
 use super::{Edge, OwnVote, Ring};
 use crate::{Liveness, MembershipOutput};
 
-/// Of its living observers, so many of a hundred must have voted.
+/// Percentage of a member's alive observers that must have voted against it.
 const VOTES_PERCENT: usize = 60;
-/// A withdrawal waits for this long: an edge that flaps says one thing at a time.
+/// Delay before a vote is withdrawn, which damps a flapping edge.
 const WITHDRAW_AFTER: Micros = Micros::from_millis(150);
-/// A member that has contradicted is given twice the grace for this long.
+/// A member that has refuted a suspicion gets twice the suspicion timeout for this long.
 const REFUTED_FOR: Micros = Micros::from_secs(60);
-/// An observer whose vote was contradicted is silent about it for this long, doubling up to the second.
+/// An observer whose vote was refuted does not vote on that member for this long. Doubles each time, up to
+/// `AGAIN_MAX`.
 const AGAIN_AFTER: Micros = Micros::from_secs(10);
 const AGAIN_MAX: Micros = Micros::from_secs(300);
-/// With so many suspects at once, or so many own edges silent, every edge is checked.
+/// All edges are probed at once if there are this many suspects, or `SILENT_ALARM` of our own edges are
+/// silent.
 const SUSPECTS_ALARM: usize = 3;
 const SILENT_ALARM: usize = 2;
-/// A part of the cluster smaller than this looks for others before it gives anybody up.
+/// A partition with fewer members than this (or than a tenth of the cluster) searches for peers for
+/// `SMALL_PART_DELAY` before it declares unreachable members dead.
 const PART_MIN: usize = 3;
 const PART_SHARE: usize = 10;
 const LOOK_FIRST: Micros = Micros::from_secs(1);
 
 impl Ring {
-    /// Votes on neighbours that are silent, and withdraws what has become wrong.
+    /// Votes against silent neighbours, and withdraws votes against those that answer again.
     ///
-    /// Only neighbours on the graph are judged: others that happen to be connected, as all are to their lead, have enough
-    /// observers of their own, and a lead that is slow would be accused by everybody at once.
+    /// Only graph neighbours are judged. Other connected members, such as the lead, have their own observers;
+    /// otherwise every member would accuse a slow lead at once.
     pub(super) fn cast_votes(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let window = self.window();
         let is_silent = |edge: &Edge| edge.is_silent(now, window);
@@ -43,17 +47,17 @@ impl Ring {
         if !self.accusing.is_empty() || self.edges.iter().any(|(_, edge)| is_silent(edge)) {
             silent = self.cast_votes_anew(now, window, out);
         }
-        // The dead count until the view has come to rest without them: where some have just died, more may have.
+        // Dead members count until the view has settled without them, because failures are often correlated.
         let condemned = self.votes.condemned().iter().filter(|_| self.unsettled.is_some());
         let targets = condemned.chain(self.votes.doubted());
-        // How many beyond that does not matter.
+        // Counting beyond the threshold is unnecessary.
         let suspects = targets.filter(|target| self.is_doubted(**target)).take(SUSPECTS_ALARM).count();
         if suspects >= SUSPECTS_ALARM || silent >= SILENT_ALARM {
             self.check_all_edges(now);
         }
     }
 
-    /// Returns how many of those we observe are silent.
+    /// Casts and withdraws our own votes. Returns the number of silent neighbours.
     fn cast_votes_anew(&mut self, now: BootTime, window: Micros, out: &mut Vec<MembershipOutput>) -> usize {
         let (me, own) = (self.me, self.own.id);
         let mut wrong = false;
@@ -117,7 +121,7 @@ impl Ring {
         }
     }
 
-    /// Votes that count against the present life of `target`, from members that live themselves.
+    /// Returns the active votes against the current life of `target`, from observers that are not dead.
     fn standing(&self, target: u32) -> impl Iterator<Item = &Vote> {
         let life = self.members.life(target);
         self.votes.against(target).iter().filter(move |vote| {
@@ -139,7 +143,7 @@ impl Ring {
         }
     }
 
-    /// A vote of another observer, or of ourselves come back. Returns whether it is news.
+    /// Handles a vote received from a peer, which may be our own. Returns `true` if it is new information.
     pub(super) fn count_vote(
         &mut self,
         now: BootTime,
@@ -164,11 +168,11 @@ impl Ring {
         if known.is_some_and(|vote| (vote.life, vote.number) >= (life, number)) {
             return false;
         }
-        // When it was already standing, the grace runs on.
+        // If the vote was already active, its suspicion timer keeps running.
         let since = known.filter(|vote| vote.stands && vote.life == life).map_or(now, |vote| vote.since);
         self.put_vote(target, Vote { observer, life, stands, number, since });
         if stands && life == self.members.life(target) && self.edges.is_connected(target) {
-            // Other observers look at once.
+            // Probe the target at once to confirm the suspicion independently.
             self.edges.get_mut(target, now).check(now);
             self.probe(now, out);
         }
@@ -176,14 +180,14 @@ impl Ring {
         true
     }
 
-    /// «I live»: a later life, which voids what was said of the present one.
+    /// Refutes a suspicion by announcing a later life, which overrides all rumors about the current one.
     pub(super) fn refute(&mut self, out: &mut Vec<MembershipOutput>) {
         self.life.refutations = self.life.refutations.saturating_add(1);
         self.own_term = term(self.own.id, self.life, false);
         self.spread(&Rumor::Alive { member: self.own.clone(), life: self.life }, None, out);
     }
 
-    /// A member contradicts, or begins a life. Returns whether it is news.
+    /// Marks a member as alive after a refutation or a restart. Returns `true` if it is new information.
     pub(super) fn lives(
         &mut self,
         now: BootTime,
@@ -207,7 +211,7 @@ impl Ring {
         } else {
             self.refuted.insert(at, now);
             if let Some(vote) = self.own_votes.get_mut(&at).filter(|_| accusing) {
-                // It lives, so it is our link that is broken: we say so rarely from now on.
+                // The member is alive, so our link to it is at fault: back off further votes.
                 let pause = Micros((vote.pause.0 * 2).clamp(AGAIN_AFTER.0, AGAIN_MAX.0));
                 *vote =
                     OwnVote { stands: false, number: vote.number, next: now + pause, pause, withdraw: None };
@@ -217,7 +221,7 @@ impl Ring {
         }
         if self.edges.get(at).is_some_and(|edge| !edge.connected) {
             let edge = self.edges.get_mut(at, now);
-            // Silence counts again from the next attempt to reach it.
+            // The probe timeout restarts with the next dial.
             edge.pulse.awaiting = None;
             edge.next_dial = now;
         }
@@ -227,12 +231,13 @@ impl Ring {
         true
     }
 
-    /// Contradictions of long ago change nothing any more.
+    /// Removes refutations that are too old to matter.
     pub(super) fn forget_refutations(&mut self, now: BootTime) {
         self.refuted.retain(|_, at| now.since(*at) < REFUTED_FOR);
     }
 
-    /// Deaths by votes, by accusations nobody contradicted, and of those whom no way leads to.
+    /// Declares members dead: by votes, by unrefuted accusations, or because they are unreachable in the
+    /// graph.
     pub(super) fn reach_verdicts(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let mut dead = self.voted_dead(now);
         let patience = Micros(2 * self.config.grace.0);
@@ -253,7 +258,8 @@ impl Ring {
         }
     }
 
-    /// At a member that is held up, what contradicts a vote may be waiting behind it.
+    /// Returns the suspicion timeout. It is doubled on an overloaded member, where a refutation may still be
+    /// queued.
     fn grace(&self) -> Micros {
         Micros(self.config.grace.0 * if self.health.is_strained() { 2 } else { 1 })
     }
@@ -273,10 +279,10 @@ impl Ring {
         self.members.suspects().iter().copied().filter(is_dead).collect()
     }
 
-    /// Members that no unbroken edges lead to from here, for as long as the grace.
+    /// Returns the members that have been unreachable over unbroken edges for the whole suspicion timeout.
     fn out_of_reach(&mut self, now: BootTime) -> Vec<u32> {
         let targets = || self.votes.condemned().iter().chain(self.votes.doubted());
-        // The dead and the gone lead nowhere.
+        // Dead and departed members also break paths.
         if self.unreachable.is_empty()
             && self.absent.is_empty()
             && !targets().any(|target| self.is_doubted(*target))
@@ -290,7 +296,7 @@ impl Ring {
         });
         let small = reach.reached < PART_MIN.max(self.members.living_count() / PART_SHARE);
         let patience = Micros(self.grace().0 + if small { LOOK_FIRST.0 } else { 0 });
-        // One that the graph does not hold yet is judged once it does.
+        // A member that is not in the graph yet is judged once it is.
         self.unreachable.retain(|at, _| reach.unreached.binary_search(at).is_ok());
         let mut dead = Vec::new();
         for at in &reach.unreached {

@@ -1,11 +1,11 @@
-//! Votes as last heard, by target, and which targets they count against.
+//! The latest vote of each observer, indexed by target.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::gossip::Life;
 use codeco_protocol::units::BootTime;
 
-/// A vote of somebody, as last heard.
+/// The latest vote of one observer on one target.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Vote {
     pub(super) observer: u32,
@@ -15,14 +15,14 @@ pub(super) struct Vote {
     pub(super) since: BootTime,
 }
 
-/// See the module.
+/// All known votes, and the sets of targets that have active votes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Votes {
-    /// Sorted by observer.
+    /// Votes per target, sorted by observer.
     of: BTreeMap<u32, Vec<Vote>>,
-    /// Targets that live, with votes that stand against their present life.
+    /// Alive or suspect targets with active votes against their current life.
     doubted: BTreeSet<u32>,
-    /// The same of those that do not live.
+    /// Dead or departed targets with active votes against their current life.
     condemned: BTreeSet<u32>,
 }
 
@@ -35,17 +35,18 @@ impl Votes {
         self.of.iter().flat_map(|(target, votes)| votes.iter().map(|vote| (*target, vote)))
     }
 
-    /// Targets that live, with votes that stand.
+    /// Returns the alive or suspect targets with active votes.
     pub(super) fn doubted(&self) -> &BTreeSet<u32> {
         &self.doubted
     }
 
-    /// The same of those that do not live.
+    /// Returns the dead or departed targets with active votes.
     pub(super) fn condemned(&self) -> &BTreeSet<u32> {
         &self.condemned
     }
 
-    /// In place of the last of this observer. `life`: the target's present one; `lives`: whether it does.
+    /// Replaces the observer's previous vote. `life` is the target's current life; `lives` is true if it is
+    /// alive or suspect.
     pub(super) fn put(&mut self, target: u32, vote: Vote, life: Life, lives: bool) {
         let votes = self.of.entry(target).or_default();
         match votes.binary_search_by_key(&vote.observer, |vote| vote.observer) {
@@ -61,14 +62,14 @@ impl Votes {
         }
     }
 
-    /// Those against a member are void.
+    /// Discards all votes against `target`.
     pub(super) fn clear(&mut self, target: u32) {
         self.of.remove(&target);
         self.doubted.remove(&target);
         self.condemned.remove(&target);
     }
 
-    /// A target has come to live, or has ceased to.
+    /// Moves a target between the two sets after its liveness has changed.
     pub(super) fn moved(&mut self, target: u32, lives: bool) {
         let (from, to) = if lives {
             (&mut self.condemned, &mut self.doubted)
@@ -80,7 +81,7 @@ impl Votes {
         }
     }
 
-    /// Those of a member, and those against it, are void. `life_of`: the present life of a member.
+    /// Discards all votes by and against `member`. `life_of` returns a member's current life.
     pub(super) fn forget(&mut self, member: u32, life_of: impl Fn(u32) -> Life) {
         self.clear(member);
         for (target, votes) in &mut self.of {

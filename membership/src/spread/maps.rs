@@ -1,4 +1,4 @@
-//! Which maps of members of one cluster somebody lacks.
+//! Compares versions of fact maps, to find the maps of a cluster's members that a peer lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use codeco_protocol::ids::{ClusterName, MemberId};
 
 use crate::{View, Views};
 
-/// Whether a map known as far as `known` lacks something of one that is as far as `have`.
+/// Returns `true` if a map at version `known` is older than one at version `have`.
 #[must_use]
 pub fn is_behind(known: Mark, have: Mark) -> bool {
     known.incarnation < have.incarnation
@@ -18,15 +18,15 @@ fn of_cluster<'a>(views: &'a Views, cluster: Option<&'a ClusterName>) -> impl It
     views.iter().filter(move |view| view.identity.cluster() == cluster)
 }
 
-/// How far the maps of a cluster are known, that of this member itself included.
+/// Returns the locally known version of each map of a cluster, including this member's own.
 #[must_use]
 pub fn marks(own: (MemberId, Mark), cluster: Option<&ClusterName>, views: &Views) -> Vec<(MemberId, Mark)> {
     let others = of_cluster(views, cluster).map(|view| (view.identity.id, view.mark()));
     std::iter::once(own).chain(others).take(LIST_MAX).collect()
 }
 
-/// How far the maps of members have come, by when they last changed: whoever has looked before need not look at all again.
-/// Each member is in here once.
+/// The latest version of each member's map, ordered by time of change, so that a reader visits only the maps
+/// that changed since its last visit. Each member appears once.
 #[derive(Debug, Default)]
 pub struct Changes {
     last: u64,
@@ -35,7 +35,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// The map of a member has come as far as `mark`. Returns the number of this change.
+    /// Records that a member's map has reached `mark`. Returns the sequence number of this change.
     pub fn note(&mut self, member: MemberId, mark: Mark) -> u64 {
         self.last += 1;
         if let Some(before) = self.of.insert(member, self.last) {
@@ -58,7 +58,7 @@ impl Changes {
         self.last
     }
 
-    /// Maps that have changed after the change `since`, and that a peer, which knows them as far as `known`, lacks.
+    /// Returns the maps that changed after change `since` and are newer than the peer's versions in `known`.
     #[must_use]
     pub fn ahead(
         &self,
@@ -74,7 +74,7 @@ impl Changes {
     }
 }
 
-/// What a peer that knows maps as far as `known` lacks of those it `wants`, one piece of each.
+/// Returns one delta for each map in `wants` that is newer than the peer's version in `known`.
 #[must_use]
 pub fn lacking(
     cluster: Option<&ClusterName>,
@@ -87,16 +87,16 @@ pub fn lacking(
     ours.filter_map(|view| {
         let (have, known) = (view.mark(), known.get(&view.identity.id).copied().unwrap_or_default());
         let from = if known.incarnation == have.incarnation { known.version } else { 0 };
-        // What came unsigned from its owner is nothing to be passed on.
+        // Facts that their owner sent unsigned are not forwarded.
         let sealed = is_behind(known, have).then(|| view.sealed(from)).flatten();
         sealed.filter(|sealed| !sealed.delta.facts.is_empty())
     })
     .collect()
 }
 
-/// Whether a delta concerns others than its owner.
+/// Returns `true` if a delta concerns more than its owner.
 #[must_use]
 pub fn concerns_all(delta: &Delta) -> bool {
-    // The first of a life replaces whatever was known.
+    // The first delta of a life replaces all earlier facts.
     delta.from == 0 || delta.facts.iter().any(|(key, ..)| FactScope::of(key) == FactScope::Fleet)
 }

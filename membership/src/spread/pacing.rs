@@ -1,37 +1,38 @@
-//! How often a member tells others that its own facts have changed.
+//! Rate limit for publishing changes of a member's own facts.
 //!
-//! Each change is taken, checked and passed on by every member of the cluster. So that a cluster in which much happens at
-//! once, such as one that starts or elects a lead, does not spend all its time on news, a member of a large cluster
-//! tells fewer of them, each with all that has changed since. A few in a row go at once (the generic cell rate
-//! algorithm, ITU-T I.371).
+//! Every member of the cluster receives, verifies and forwards each change. A busy cluster, such as one that
+//! is starting or electing a lead, must not spend all its time on that. So the larger the cluster, the less
+//! often a member sends an update, and each update carries all changes since the previous one. Short bursts
+//! go out at once (the generic cell rate algorithm, ITU-T I.371).
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Between two changes on average: so long for each member. What all of them tell is then at most twenty changes in a
-/// second, which take about one per cent of a processor to check.
+/// Average interval between updates, per member of the cluster. All members together then send at most twenty
+/// updates per second, which take about 1 % of a CPU to verify.
 const PER_MEMBER: Micros = Micros::from_millis(50);
-/// The same at most.
+/// Upper bound of the interval between updates.
 const PERIOD_MAX: Micros = Micros::from_secs(10);
-/// Changes told at once in a cluster of one; in a larger one so much fewer, but one at least.
+/// Burst allowance of the whole cluster. Each member gets an equal share, but at least one update.
 const BURST_OF_ALL: u64 = 64;
-/// The same at most, and of what somebody waits for.
+/// Upper bound of a member's burst, and the burst for urgent updates.
 const BURST_MAX: u64 = 8;
 
-/// See the module.
+/// Rate limiter for the updates of a member's own facts.
 #[derive(Debug, Default)]
 pub struct Pacing {
-    /// When all that was told would have been due, one after the other.
+    /// The time at which all updates sent so far would have been due without bursts.
     spent_until: BootTime,
 }
 
 impl Pacing {
-    /// When a change made at `now` may be told in a cluster of so many members. It counts as told then.
+    /// Returns the time at which a change made at `now` may be sent in a cluster of `members`, and counts it
+    /// as sent.
     pub fn due(&mut self, now: BootTime, members: usize) -> BootTime {
         let members = u64::try_from(members).unwrap_or(u64::MAX).max(1);
         self.spend(now, members, (BURST_OF_ALL / members).clamp(1, BURST_MAX))
     }
 
-    /// Whether a change that somebody waits for may be told now. If so, it counts as told.
+    /// Returns `true` if an urgent change may be sent now, and counts it as sent in that case.
     pub fn may_hurry(&mut self, now: BootTime, members: usize) -> bool {
         let before = self.spent_until;
         let may = self.spend(now, u64::try_from(members).unwrap_or(u64::MAX).max(1), BURST_MAX) == now;

@@ -1,9 +1,9 @@
-//! What is passed on over one connection of the maps of others.
+//! Lazy push of other members' fact maps over one connection.
 //!
-//! In a cluster of many, each member hears of each change over every connection it has. So what travels over all of them is
-//! only how far a map is known; the map itself is asked for, of one who has offered it and, if that one does not deliver,
-//! of the next (lazy push, as in Leitão, Pereira, Rodrigues, «Epidemic Broadcast Trees», SRDS 2007). Owners push their own
-//! changes to everybody they are connected to.
+//! In a large cluster, each member would receive each change over every one of its connections. So only the
+//! version of a map is announced on all connections. The map itself is requested from one peer that offered
+//! it, and from the next if that peer does not deliver (Leitão, Pereira, Rodrigues, «Epidemic Broadcast
+//! Trees», SRDS 2007). An owner pushes its own changes eagerly to all its peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,14 +11,16 @@ use codeco_protocol::gossip::{LIST_MAX, Mark};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Whoever was asked is given so long before another one is asked.
+/// Time that a peer gets to deliver a requested map before another peer is asked.
 const DELIVERS_WITHIN: Micros = Micros::from_millis(400);
-/// One that was asked and has not delivered is not asked again before this, if others have the same.
+/// Time before a peer that failed to deliver is asked again, so that other peers with the same map get their
+/// turn.
 const AGAIN_AFTER: Micros = Micros::from_secs(2);
-/// Times that one offer is asked for. It comes again with the next change, and with the next connection.
+/// Maximum number of requests for one offer. The offer is repeated at the next change and on the next
+/// connection.
 const TRIES_MAX: u32 = 4;
 
-/// What the other end has offered, and we lack.
+/// A map version that the peer has offered and this member lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Offered {
     mark: Mark,
@@ -26,23 +28,23 @@ struct Offered {
     next: BootTime,
 }
 
-/// See the module.
+/// The lazy-push state of one connection.
 #[derive(Debug, Default)]
 pub struct Passing {
-    /// How far the other end knows each map, or was offered it; `None` until it has said so.
+    /// The version of each map that the peer has or was offered; `None` until the peer has sent its versions.
     known: Option<BTreeMap<MemberId, Mark>>,
-    /// What it has asked for, and was not sent yet.
+    /// Maps that the peer has requested and that have not been sent yet.
     wanted: BTreeSet<MemberId>,
     offered: BTreeMap<MemberId, Offered>,
 }
 
 impl Passing {
-    /// How far the other end knows each map; `None` until it has said so.
+    /// Returns the peer's version of each map; `None` until the peer has sent its versions.
     pub fn known(&self) -> Option<&BTreeMap<MemberId, Mark>> {
         self.known.as_ref()
     }
 
-    /// The other end knows these maps so far.
+    /// Records that the peer has these versions.
     pub fn has(&mut self, marks: impl IntoIterator<Item = (MemberId, Mark)>) {
         let known = self.known.get_or_insert_default();
         for (owner, mark) in marks {
@@ -52,7 +54,7 @@ impl Passing {
         }
     }
 
-    /// The other end has these maps so far, and `lacks` says of which we do not.
+    /// Handles the peer's offer of these versions. `lacks` returns `true` for those that this member needs.
     pub fn is_offered(
         &mut self,
         now: BootTime,
@@ -68,18 +70,19 @@ impl Passing {
         self.has(marks);
     }
 
-    /// The other end wants these maps from there on.
+    /// Handles the peer's request for these maps, each from the given version on.
     pub fn is_asked(&mut self, marks: Vec<(MemberId, Mark)>) {
         self.wanted.extend(marks.iter().map(|(owner, _)| *owner));
         self.has(marks);
     }
 
-    /// What was asked for, once.
+    /// Takes the set of maps that the peer has requested.
     pub fn take_wanted(&mut self) -> BTreeSet<MemberId> {
         std::mem::take(&mut self.wanted)
     }
 
-    /// What may be asked for now: whoever asks says so by [`Self::asked`]. `lacks`: whether it is still news.
+    /// Appends to `due` the offered maps that may be requested now; the caller reports its requests with
+    /// [`Self::asked`]. `lacks` returns `true` if an offered version is still needed.
     pub fn due(&mut self, now: BootTime, lacks: impl Fn(MemberId, Mark) -> bool, due: &mut Vec<MemberId>) {
         self.offered.retain(|owner, offered| {
             if !lacks(*owner, offered.mark) || offered.tries >= TRIES_MAX {
@@ -93,7 +96,7 @@ impl Passing {
         });
     }
 
-    /// These are asked for.
+    /// Records that these maps were requested.
     pub fn asked(&mut self, owners: &[MemberId]) {
         for owner in owners {
             if let Some(offered) = self.offered.get_mut(owner) {
@@ -105,20 +108,20 @@ impl Passing {
         }
     }
 
-    /// When [`Self::due`] has something next.
+    /// Returns the next time at which [`Self::due`] yields a map.
     pub fn next_ask(&self) -> Option<BootTime> {
         self.offered.values().map(|offered| offered.next).min()
     }
 }
 
-/// Whom this process asks for which map: of several who offer the same, one at a time.
+/// The peer that this process has asked for each map. If several peers offer a map, one is asked at a time.
 #[derive(Debug, Default)]
 pub struct Asking {
     asked: BTreeMap<MemberId, (MemberId, BootTime)>,
 }
 
 impl Asking {
-    /// Whether `peer` may be asked for the map of `owner`; if so, it is.
+    /// Returns `true` if `peer` may be asked for the map of `owner`, and records the request in that case.
     pub fn may(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
         if let Some((asked, at)) = self.asked.get(&owner) {
             let patience = if *asked == peer { AGAIN_AFTER } else { DELIVERS_WITHIN };
@@ -133,7 +136,7 @@ impl Asking {
         true
     }
 
-    /// It has been delivered.
+    /// Clears the request for a map that has arrived.
     pub fn delivered(&mut self, owner: MemberId) {
         self.asked.remove(&owner);
     }
@@ -184,7 +187,7 @@ mod tests {
         assert_eq!(b.next_ask(), Some(ms(410)));
         assert_eq!(ask(&mut b, ms(410), B), [OWNER], "the first has had its time");
         assert_eq!(ask(&mut a, ms(420), A), []);
-        // It has come.
+        // The map has arrived.
         assert_eq!(asks(&mut a, ms(900), |_, _| false, |_| true), []);
         assert_eq!(a.next_ask(), None);
     }

@@ -1,8 +1,8 @@
-//! What one gossip stream says, and when: the core of its sending end.
+//! The gossip sender: the pure core that decides the content and timing of messages on one gossip stream.
 //!
-//! Own facts go to everybody who is connected; of those of others it is offered how far they are known, and they are sent
-//! where they are asked for ([`Passing`]). Changes wait a moment for more of them, rumors do not wait for facts, and a
-//! stream that has nothing to say gives a sign of life now and then.
+//! A member's own facts go to every connected peer. For other members' facts only the versions are offered,
+//! and the facts are sent on request ([`Passing`]). Changes are delayed briefly so that they can be batched,
+//! and rumors do not wait for facts. An idle stream sends a periodic heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -14,85 +14,89 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::passing::Passing;
 
-/// Time between signs of life on a gossip stream that has nothing else to say. Whether its member lives is told by
-/// probes; this only tells a stream that hangs from one that is quiet.
+/// Interval between heartbeats on an idle gossip stream. Probes detect failed members; the heartbeat only
+/// distinguishes a hung stream from a quiet one.
 const HEARTBEAT: Micros = Micros::from_secs(20);
-/// Messages waiting for a gossip stream at most. More are dropped: views that differ are exchanged.
+/// Capacity of a gossip stream's queue. Further messages are dropped, and recovered when differing views are
+/// exchanged.
 pub const OUTBOX_MAX: usize = 16_384;
-/// Between two messages with rumors: the first goes at once, those that come soon after it travel together.
+/// Minimum interval between rumor messages. The first rumor is sent at once; those that follow soon after are
+/// batched.
 const RUMORS_PAUSE: Micros = Micros::from_millis(25);
-/// Rumors in one message.
+/// Maximum number of rumors in one message.
 const RUMORS_PER_FRAME: usize = 256;
 /// Pause between two deltas, so that many small changes travel as one.
 const COALESCE: Micros = Micros::from_millis(20);
-/// Between two times at which facts of others are passed on: so long for each of them, so that many changes in a large
-/// cluster travel as one, and at most.
+/// Pause between offers of other members' maps, per known map, so that a large cluster batches more changes.
+/// `PASS_PAUSE_MAX` is the upper bound.
 const PASS_COST: Micros = Micros::from_millis(5);
 const PASS_PAUSE_MAX: Micros = Micros::from_millis(500);
-/// Heartbeats between two lists of address hints.
+/// Number of heartbeats between complete lists of address hints.
 const HINTS_EVERY: u32 = 3;
-/// Between two looks at what a peer should know of where others are: so long for each of them, and at most.
+/// Pause between checks for changed address hints, per hint. `HINTS_PAUSE_MAX` is the upper bound.
 const HINT_COST: Micros = Micros::from_millis(10);
 const HINTS_PAUSE_MAX: Micros = Micros::from_millis(500);
 
-/// What the member on this side of the stream knows.
+/// The local member's state, from which a gossip sender builds its messages.
 pub trait Known {
-    /// How far others are told of this member's own facts.
+    /// Returns the version of this member's own facts that is released for sending.
     fn version(&self) -> u64;
-    /// Grows with each change of a view of a member of the own cluster.
+    /// Returns a counter that grows with each change to a view of a member of the own cluster.
     fn relayed(&self) -> u64;
-    /// Grows whenever where others can be dialled may have changed.
+    /// Returns a counter that grows whenever the addresses of other members may have changed.
     fn roster(&self) -> u64;
-    /// Where this member is in the network, once it knows.
+    /// Returns this member's network coordinate, once known.
     fn point(&self) -> Option<Coordinate>;
-    /// What a receiver at version `from` lacks of this member's own facts, signed. `None`: they cannot be signed.
+    /// Returns the signed delta of this member's own facts since version `from`; `None` if signing fails.
     fn sealed(&mut self, from: u64) -> Option<SealedDelta>;
-    /// How far the maps of the own cluster are known here, this member's own included.
+    /// Returns the local version of each map of the own cluster, including this member's own.
     fn marks(&self) -> Vec<(MemberId, Mark)>;
-    /// Maps that have changed since [`Self::relayed`] was `since`, and that `peer`, which knows them as far as `known`,
-    /// lacks; and how far they are known here.
+    /// Returns the local versions of the maps that have changed since [`Self::relayed`] was `since`, and that
+    /// are newer than `peer`'s versions in `known`.
     fn ahead(&self, since: u64, peer: MemberId, known: &BTreeMap<MemberId, Mark>) -> Vec<(MemberId, Mark)>;
-    /// What a peer that knows maps as far as `known` lacks of those it `wants`, one piece of each.
+    /// Returns one delta for each map in `wants` that is newer than the peer's version in `known`.
     fn lacking(&self, wants: &BTreeSet<MemberId>, known: &BTreeMap<MemberId, Mark>) -> Vec<SealedDelta>;
-    /// How far one member's map is known.
+    /// Returns the local version of one member's map.
     fn mark(&self, owner: MemberId) -> Option<Mark>;
-    /// Whether a map known so far to another is news here.
+    /// Returns `true` if a peer's version `mark` of a map is newer than the local one.
     fn is_news(&self, owner: MemberId, mark: Mark) -> bool;
-    /// Whether `peer` may be asked for a map, because nobody else is being asked; if so, it is.
+    /// Returns `true` if `peer` may be asked for a map because no other request for it is pending, and
+    /// records the request in that case.
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool;
-    /// Where others can be dialled, for `peer`: at least those of which that may have changed since [`Self::roster`] was
+    /// Returns address hints for `peer`: at least those that may have changed since [`Self::roster`] was
     /// `since`.
     fn hints_for(&self, peer: &Identity, since: u64) -> Vec<Hint>;
 }
 
-/// Something to be told over a gossip stream.
+/// An input queued for the sender of a gossip stream.
 #[derive(Debug)]
 pub enum Outgoing {
-    /// Who lives and who does not.
+    /// A rumor about a member's liveness, to be sent.
     Rumor(Rumor),
-    /// How far the other end knows maps.
+    /// The peer has these versions of maps.
     PeerHas(Vec<(MemberId, Mark)>),
-    /// The same, and we may ask for what we lack.
+    /// The peer offers these versions; the missing ones may be requested.
     PeerOffers(Vec<(MemberId, Mark)>),
-    /// The other end asks for maps, from there on.
+    /// The peer requests these maps, each from the given version on.
     PeerAsks(Vec<(MemberId, Mark)>),
-    /// How far we know a map: the other end is to go on from there.
+    /// Requests a map from the peer, from the given local version on.
     Ask(MemberId, Mark),
 }
 
-/// This member's own facts cannot be signed: nobody can be told.
+/// This member's own facts cannot be signed, so they cannot be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this member's own facts cannot be signed")]
 pub struct Unsigned;
 
-/// See the module.
+/// The sending side of one gossip stream.
 #[derive(Debug)]
 pub struct Talk {
     peer: Identity,
-    /// Whether the peer is of our cluster, so that facts of others are passed on.
+    /// True if the peer is in the same cluster, so that other members' facts are forwarded to it.
     passes: bool,
     opened: bool,
-    /// How far the peer was told our own facts; whether it is to be told whatever has changed; and when of changes.
+    /// Version of the own facts sent to the peer. `own_due` forces a send even without changes;
+    /// `latest_version` is the last flushed version seen, and `own_at` the time to send it.
     sent: u64,
     own_due: bool,
     seen: u64,
@@ -101,13 +105,13 @@ pub struct Talk {
     pass_due: bool,
     pass_at: BootTime,
     relayed: u64,
-    /// As it was when the peer was offered what it lacked last.
+    /// The value of `cluster_view_changes` at the last complete offer to the peer.
     offered_at: u64,
     hinted: BTreeMap<MemberId, SocketAddr>,
     hints_due: bool,
     hints_at: BootTime,
     roster: u64,
-    /// As it was when hints were looked at last; 0 when all are to be told again.
+    /// The value of `address_changes` when hints were last checked; 0 to resend all hints.
     hinted_at_roster: u64,
     point: Option<Coordinate>,
     rumors: VecDeque<Rumor>,
@@ -118,7 +122,8 @@ pub struct Talk {
 }
 
 impl Talk {
-    /// A stream to `peer` that has said nothing yet. `passes`: both are of one cluster.
+    /// Creates the sender of a new stream to `peer`. `same_cluster` is true if both members are in one
+    /// cluster.
     #[must_use]
     pub fn new(peer: Identity, passes: bool, now: BootTime) -> Self {
         Self {
@@ -126,7 +131,7 @@ impl Talk {
             passes,
             opened: false,
             sent: 0,
-            // At first, and then now and then, its own facts are told also if there are none: a sign of life.
+            // The own facts are sent at the start, and periodically as a heartbeat, even if there are none.
             own_due: true,
             seen: 0,
             own_at: None,
@@ -149,7 +154,7 @@ impl Talk {
         }
     }
 
-    /// Takes something to be told.
+    /// Handles a queued input.
     pub fn take(&mut self, now: BootTime, outgoing: Outgoing, known: &impl Known) {
         match outgoing {
             Outgoing::Rumor(rumor) if self.rumors.len() < OUTBOX_MAX => self.rumors.push_back(rumor),
@@ -167,19 +172,19 @@ impl Talk {
         }
     }
 
-    /// What to say now, in this order.
+    /// Returns the messages to send now, in order.
     ///
     /// # Errors
     /// [`Unsigned`].
     pub fn say(&mut self, now: BootTime, known: &mut impl Known) -> Result<Vec<GossipMessage>, Unsigned> {
         let mut words = Vec::new();
         if !std::mem::replace(&mut self.opened, true) && self.passes {
-            // Until the peer has said how far it knows the others, nothing is passed on.
+            // No maps are forwarded until the peer has sent its own versions.
             words.push(GossipMessage::Offer(known.marks()));
         }
         if now >= self.beat_at {
             self.beat = self.beat.wrapping_add(1);
-            // What is seen of others' addresses changes without a word of theirs.
+            // Observed addresses change without a new version from their owners, so check the hints too.
             (self.own_due, self.hints_due) = (true, true);
             if self.beat.is_multiple_of(HINTS_EVERY) {
                 self.hinted.clear();
@@ -208,7 +213,7 @@ impl Talk {
         Ok(words)
     }
 
-    /// When [`Self::say`] is due, if nothing changes before.
+    /// Returns the time at which [`Self::say`] is next due, unless an input arrives earlier.
     #[must_use]
     pub fn next(&self) -> BootTime {
         let waits = !(self.rumors.is_empty() && self.asks.is_empty());
@@ -222,7 +227,7 @@ impl Talk {
         times.into_iter().flatten().fold(self.beat_at, BootTime::min)
     }
 
-    /// Whether a change of [`Known::relayed`] makes a difference now.
+    /// Returns `true` if a change of [`Known::relayed`] must wake this sender now.
     #[must_use]
     pub fn follows_others(&self) -> bool {
         self.passes && self.passing.known().is_some() && !self.pass_due
@@ -257,13 +262,13 @@ impl Talk {
         if !self.passes {
             return;
         }
-        // What was asked for first: an offer counts as if it were known.
+        // Deliver requested maps first: once a version is offered, the peer is assumed to have it.
         self.deliver(known, words);
         let peer = self.peer.id;
         let mut news = Vec::new();
         {
             let lacks = |owner: MemberId, mark: Mark| owner != peer && known.is_news(owner, mark);
-            // Whom else one may ask is looked at below: both need the same knowledge.
+            // `may_ask` is checked below, because it borrows the source mutably while `lacks` reads it.
             self.passing.due(now, lacks, &mut news);
         }
         let asks: Vec<MemberId> = news.into_iter().filter(|owner| known.may_ask(now, *owner, peer)).collect();
@@ -286,7 +291,7 @@ impl Talk {
                 return;
             };
             let (many, ahead) = (has.len() as u64, known.ahead(self.offered_at, peer, has));
-            // What one list does not hold goes with the next.
+            // Maps that do not fit into this list go with the next one.
             let is_all = ahead.len() < LIST_MAX;
             if is_all {
                 self.offered_at = relayed;
@@ -301,7 +306,7 @@ impl Talk {
         }
     }
 
-    /// Sends what the peer has asked for.
+    /// Sends the maps that the peer has requested.
     fn deliver(&mut self, known: &impl Known, words: &mut Vec<GossipMessage>) {
         let wanted = self.passing.take_wanted();
         while let Some(has) = self.passing.known().filter(|_| !wanted.is_empty()) {
@@ -317,7 +322,8 @@ impl Talk {
         }
     }
 
-    /// Only what is new, not too often; and now and then all of it: a hint lost on a full mailbox comes back.
+    /// Sends new hints, at a limited rate. All hints are resent periodically, in case one was dropped on a
+    /// full mailbox.
     fn say_hints(&mut self, now: BootTime, known: &impl Known, words: &mut Vec<GossipMessage>) {
         let roster = known.roster();
         if roster != self.roster {

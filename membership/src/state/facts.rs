@@ -1,4 +1,4 @@
-//! What a member tells, by kind.
+//! Typed accessors for the facts in a view.
 
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
@@ -6,7 +6,7 @@ use codeco_protocol::gossip::{Fact, FactKey};
 use super::View;
 
 impl View {
-    /// The member about itself.
+    /// Returns the member's description of itself.
     #[must_use]
     pub fn member(&self) -> Option<&gossip::MemberFact> {
         match self.fact(&FactKey::Member) {
@@ -15,7 +15,7 @@ impl View {
         }
     }
 
-    /// Whether it says that members of other clusters cannot dial it.
+    /// Returns `true` if the member declares that members of other clusters cannot dial it.
     #[must_use]
     pub fn dials_out_only(&self) -> bool {
         matches!(self.fact(&FactKey::Dialable), Some(Fact::Dialable(false)))
@@ -48,7 +48,7 @@ impl View {
         }
     }
 
-    /// Who votes in its cluster, if it is the lead.
+    /// Its cluster's electorate, if it is the lead.
     #[must_use]
     pub fn electorate(&self) -> Option<&gossip::ElectorateFact> {
         match self.fact(&FactKey::Electorate) {
@@ -101,7 +101,7 @@ impl View {
         })
     }
 
-    /// Its energy, if it is a node.
+    /// Returns the member's energy report, if it is a node.
     #[must_use]
     pub fn energy(&self) -> Option<&gossip::EnergyFact> {
         match self.fact(&FactKey::Energy) {
@@ -110,7 +110,7 @@ impl View {
         }
     }
 
-    /// Applications the member speaks for, or keeps copies of.
+    /// Returns the applications for which the member is the home or a keeper.
     pub fn apps(&self) -> impl Iterator<Item = &gossip::AppFact> {
         self.facts().filter_map(|(_, fact)| match fact {
             Fact::App(app) => Some(&**app),
@@ -118,7 +118,7 @@ impl View {
         })
     }
 
-    /// API tokens the member has given out; `None` if it says nothing of any. Only a hub's count.
+    /// Returns the API tokens that the member has issued, or `None` if it publishes none or is not a hub.
     #[must_use]
     pub fn api_tokens(&self) -> Option<&[gossip::ApiTokenFact]> {
         match self.fact(&FactKey::ApiTokens) {
@@ -127,7 +127,7 @@ impl View {
         }
     }
 
-    /// Where the member answers people.
+    /// Returns the address of the member's HTTP API.
     #[must_use]
     pub fn api(&self) -> Option<std::net::SocketAddr> {
         match self.fact(&FactKey::Api) {

@@ -1,4 +1,4 @@
-//! Single-writer maps: a member's facts about itself, and the views others have of them.
+//! Single-writer maps: a member's facts about itself, and other members' views of them.
 
 mod facts;
 mod seal;
@@ -14,26 +14,26 @@ use codeco_protocol::gossip::{Delta, Fact, Mark, Seal, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Most facts one member may spread.
+/// Maximum number of facts per member.
 pub(super) const FACTS_MAX: usize = 8_192;
 /// Longest key, in bytes.
 pub(super) const KEY_LEN_MAX: usize = 200;
-/// Facts in one message; what is more follows in the next.
+/// Maximum number of facts in one message; further facts go in the next.
 const FACTS_PER_DELTA: usize = 256;
-/// Removals remembered; who is further behind gets everything anew.
+/// Maximum number of tombstones kept. A receiver that is further behind gets the whole map.
 const REMOVALS_MAX: usize = 1_024;
-/// Members of whom views are kept.
+/// Maximum number of views kept.
 pub(super) const VIEWS_MAX: usize = super::MEMBERS_MAX;
 
 /// Facts, each with the version in which it was set.
 #[derive(Debug, Clone, PartialEq, Default)]
 struct Map {
     mark: Mark,
-    /// Shared: what is passed on is a copy of what is kept.
+    /// Facts are reference-counted, so that deltas can share them.
     facts: BTreeMap<String, (u64, Arc<Fact>)>,
     removals: BTreeMap<u64, String>,
     forgotten: u64,
-    /// Sum over the facts.
+    /// Checksum of the facts.
     sum: u64,
     /// Signatures, by version.
     seals: BTreeMap<u64, Seal>,
@@ -49,7 +49,7 @@ impl Map {
         self.facts.insert(key, (version, fact));
     }
 
-    /// Returns whether there was one.
+    /// Removes a fact. Returns `true` if it existed.
     fn drop_fact(&mut self, key: &str) -> bool {
         let Some((old, _)) = self.facts.remove(key) else { return false };
         self.sum = self.sum.wrapping_sub(share(key, old));
@@ -67,7 +67,8 @@ impl Map {
         }
     }
 
-    /// The sum there would be after `delta`; `None` if that is not to be known: it is cut, or brings nothing.
+    /// Returns the checksum after applying `delta`, or `None` if the delta may be truncated or contains
+    /// nothing new.
     fn sum_after(&self, delta: &Delta) -> Option<u64> {
         if delta.facts.is_empty() || delta.facts.len() >= FACTS_PER_DELTA {
             return None;
@@ -102,7 +103,8 @@ impl Map {
             .filter(|(_, (version, _))| *version > from)
             .map(|(key, (version, fact))| (*version, (key.clone(), Some(Arc::clone(fact)))))
             .collect();
-        // The newest change is always told, so that the last entry of all that is told says how far it goes.
+        // Always include the newest change, so that the last entry of a complete delta shows the map's
+        // version.
         let removals = if from > 0 { from.saturating_add(1) } else { self.mark.version };
         for (version, key) in self.removals.range(removals..) {
             changes.insert(*version, (key.clone(), None));
@@ -115,7 +117,7 @@ impl Map {
         Delta { incarnation: self.mark.incarnation, from, to, facts }
     }
 
-    /// Signatures of what `delta` says; `None` where one is missing.
+    /// Returns the seals for the facts in `delta`, or `None` if one is missing.
     fn seals_of(&self, delta: &Delta) -> Option<Vec<Seal>> {
         let seal = |(_, version, _): &(String, u64, Option<Arc<Fact>>)| {
             self.seals.get(version).filter(|seal| !seal.signature.is_empty()).cloned()
@@ -123,11 +125,12 @@ impl Map {
         delta.facts.iter().map(seal).collect()
     }
 
-    /// Applies what `delta` adds, with its signatures if there are any. One that brings nothing new changes nothing.
+    /// Applies the new entries of `delta`, with their seals if there are any. A delta with nothing new has no
+    /// effect.
     fn apply(&mut self, delta: Delta, seals: Vec<Seal>) {
         if delta.incarnation != self.mark.incarnation || (delta.from == 0 && delta.to > self.mark.version) {
             *self = Self { mark: Mark { incarnation: delta.incarnation, version: 0 }, ..Self::default() };
-            // What was removed before is not known: nobody further behind can be told by this map.
+            // Earlier removals are unknown, so this map cannot build deltas from older versions.
             self.forgotten = if delta.from == 0 { delta.to } else { delta.from };
         }
         if delta.to <= self.mark.version && !delta.facts.is_empty() {
@@ -168,19 +171,19 @@ impl OwnState {
         Self { map: Map { mark: Mark { incarnation, version: 0 }, ..Map::default() }, signer: None }
     }
 
-    /// The same, signed for others to pass on.
+    /// Like `new`, but signs its changes so that other members can forward them.
     #[must_use]
     pub fn signed(incarnation: u64, signer: Signer) -> Self {
         Self { signer: Some(signer), ..Self::new(incarnation) }
     }
 
-    /// Notes what the map holds now: signed when somebody is first told.
+    /// Records the map's current checksum. The signature is added lazily, when the change is first sent.
     fn note(&mut self) {
         let seal = Seal { sum: self.map.sum, signature: Vec::new() };
         self.map.seals.insert(self.map.mark.version, seal);
     }
 
-    /// Sets a fact. Returns whether it is news. Past 8,192 keys, new ones are refused.
+    /// Sets a fact. Returns `true` if the map changed. New keys are refused beyond 8,192.
     pub fn set(&mut self, key: &FactKey, fact: Fact) -> bool {
         let key = &*key.text();
         let known = self.map.facts.get(key);
@@ -196,7 +199,7 @@ impl OwnState {
         true
     }
 
-    /// Removes a fact. Returns whether there was one.
+    /// Removes a fact. Returns `true` if it existed.
     pub fn remove(&mut self, key: &FactKey) -> bool {
         let key = &*key.text();
         if !self.map.drop_fact(key) {
@@ -208,38 +211,38 @@ impl OwnState {
         true
     }
 
-    /// One of the facts.
+    /// Returns the fact with the given key.
     #[must_use]
     pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
         self.map.facts.get(&*key.text()).map(|(_, fact)| &**fact)
     }
 
-    /// The same, as others would see it now.
+    /// Returns this map as other members would see it now.
     #[must_use]
     pub fn as_view(&self, identity: &Identity, now: BootTime) -> View {
         View { identity: identity.clone(), fresh_at: now, map: self.map.clone() }
     }
 
-    /// The present version.
+    /// Returns the current version.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.map.mark.version
     }
 
-    /// How far it has come.
+    /// Returns the current incarnation and version.
     #[must_use]
     pub fn mark(&self) -> Mark {
         self.map.mark
     }
 
-    /// What a receiver at version `from` of this map lacks, in pieces: apply them one after the other until
-    /// [`Delta::to`] is [`OwnState::version`].
+    /// Returns the next changes for a receiver at version `from`. Call it repeatedly until [`Delta::to`]
+    /// equals [`OwnState::version`].
     #[must_use]
     pub fn delta(&self, from: u64) -> Delta {
         self.map.delta(from)
     }
 
-    /// The same with signatures; `None` where there is nobody to sign.
+    /// Like `delta`, but with signatures. Returns `None` if there is no signer.
     pub fn sealed(&mut self, from: u64, chain: &[Vec<u8>]) -> Option<SealedDelta> {
         let signer = self.signer.as_ref()?;
         let delta = self.map.delta(from);
@@ -256,55 +259,56 @@ impl OwnState {
     }
 }
 
-/// Whether the owner's certificates belong to a delta: the receiver may not know its key.
+/// Returns `true` if the delta must carry the owner's certificates, because the receiver may not know its
+/// key.
 fn tells_key(delta: &Delta) -> bool {
     delta.from == 0
         || delta.facts.iter().any(|(_, _, fact)| matches!(fact.as_deref(), Some(Fact::Certificate(_))))
 }
 
-/// Why a delta was not applied. The view is as it was; the stream it came over should be opened anew.
+/// The reason why a delta was rejected. The view is unchanged; the caller should reopen the stream.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
-    /// It does not continue what is known.
+    /// The delta starts after the known version.
     #[error("a state delta of {member:?} starts at version {from}, but version {have} is known")]
     Gap {
         /// The member.
         member: MemberId,
-        /// Where it starts.
+        /// The delta's start version.
         from: u64,
-        /// What is known.
+        /// The known version.
         have: u64,
     },
-    /// It belongs to an earlier life of the member.
+    /// The delta belongs to an earlier life of the member.
     #[error("a state delta of {member:?} is of an earlier life of that member")]
     Old {
         /// The member.
         member: MemberId,
     },
-    /// Something is missing in it.
+    /// The result would not match the signed checksum: entries are missing.
     #[error("a state delta of {member:?} up to version {to} does not make what its owner has signed")]
     Incomplete {
         /// The member.
         member: MemberId,
-        /// How far it claims to go.
+        /// The delta's claimed end version.
         to: u64,
     },
-    /// It exceeds a bound.
+    /// The delta exceeds a limit.
     #[error("a state delta of {member:?} exceeds the bound on {what}")]
     TooMuch {
         /// The member.
         member: MemberId,
-        /// Which bound.
+        /// Name of the limit.
         what: &'static str,
     },
 }
 
-/// What is known of one member.
+/// The local, possibly stale replica of one member's facts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct View {
-    /// Who.
+    /// The member.
     pub identity: Identity,
-    /// When it was last known to live: the facts are as fresh as this.
+    /// Last time at which the member was known to be alive. The facts count as fresh as of this time.
     pub fresh_at: BootTime,
     map: Map,
 }
@@ -321,19 +325,19 @@ impl View {
         self.map.facts.get(&*key.text()).map(|(_, fact)| &**fact)
     }
 
-    /// How far its map is known.
+    /// Returns the known incarnation and version of the map.
     #[must_use]
     pub fn mark(&self) -> Mark {
         self.map.mark
     }
 
-    /// What a receiver at version `from` lacks of it.
+    /// Returns the changes for a receiver at version `from`.
     #[must_use]
     pub fn delta(&self, from: u64) -> Delta {
         self.map.delta(from)
     }
 
-    /// The same with its owner's signatures, to be passed on; `None` if some are missing.
+    /// Like `delta`, but with the owner's signatures, for forwarding. Returns `None` if some are missing.
     #[must_use]
     pub fn sealed(&self, from: u64) -> Option<SealedDelta> {
         let delta = self.map.delta(from);
@@ -345,7 +349,7 @@ impl View {
         Some(SealedDelta { owner: self.identity.clone(), chain, delta, seals })
     }
 
-    /// Age of what is known.
+    /// Returns the age of this view.
     #[must_use]
     pub fn age(&self, now: BootTime) -> Micros {
         now.since(self.fresh_at)
@@ -356,15 +360,16 @@ impl View {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Views {
     views: BTreeMap<MemberId, View>,
-    /// Members that say something of their cluster: a few, and asked for whenever anything changes.
+    /// Members that publish cluster or electorate facts. Indexed because they are few and are queried on
+    /// every change.
     speakers: BTreeSet<MemberId>,
 }
 
 impl Views {
-    /// Applies a delta of `owner`'s map, from whomever it came.
+    /// Applies a delta of `owner`'s map, regardless of its sender.
     ///
     /// # Errors
-    /// [`StateError`]; the view is as it was.
+    /// [`StateError`]; the view is unchanged.
     pub fn apply(&mut self, now: BootTime, owner: &Identity, delta: Delta) -> Result<(), StateError> {
         self.take(now, owner, delta, Vec::new())?;
         self.refresh(now, owner.id);
@@ -375,7 +380,7 @@ impl Views {
     /// arrived says nothing of how fresh it is, unless it is the owner that tells it.
     ///
     /// # Errors
-    /// [`StateError`]; the view is as it was.
+    /// [`StateError`]; the view is unchanged.
     pub fn apply_sealed(
         &mut self,
         now: BootTime,
@@ -397,7 +402,7 @@ impl Views {
         Ok(())
     }
 
-    /// Whether a delta brings anything: one that does not need not be checked.
+    /// Returns `true` if the delta contains anything new. Other deltas need not be verified.
     #[must_use]
     pub fn brings_news(&self, owner: MemberId, delta: &Delta) -> bool {
         self.views.get(&owner).is_none_or(|view| {
@@ -432,7 +437,7 @@ impl Views {
         }
         let view = self.views.entry(member).or_insert_with(|| View {
             identity: owner.clone(),
-            // Unknown: as old as can be.
+            // Freshness is unknown, so use the oldest possible time.
             fresh_at: BootTime(0).min(now),
             map: Map::default(),
         });
@@ -445,8 +450,8 @@ impl Views {
         Ok(())
     }
 
-    /// A member is known to live in the life of its map that began at `started` (0: unknown in which): what is known of
-    /// that life is fresh. What somebody has kept of an earlier one never is.
+    /// Marks a view as fresh if it belongs to the life that began at `started` (0 matches any life). A view
+    /// of an earlier life never becomes fresh.
     pub fn refresh_life(&mut self, now: BootTime, member: MemberId, started: u64) {
         if let Some(view) = self.views.get_mut(&member)
             && (started == 0 || started == view.map.mark.incarnation)
@@ -455,7 +460,7 @@ impl Views {
         }
     }
 
-    /// A member is known to live: what is known of it is fresh.
+    /// Marks a member's view as fresh, because the member is known to be alive.
     pub fn refresh(&mut self, now: BootTime, member: MemberId) {
         if let Some(view) = self.views.get_mut(&member) {
             view.fresh_at = now;
@@ -468,7 +473,8 @@ impl Views {
         self.speakers.remove(&member);
     }
 
-    /// Views of those that speak for a cluster, or have not taken that back.
+    /// Returns the views that contain cluster or electorate facts, including those of former leads that have
+    /// not retracted them.
     pub fn speakers(&self) -> impl Iterator<Item = &View> {
         self.speakers.iter().filter_map(|member| self.views.get(member))
     }

@@ -1,7 +1,8 @@
-//! Facts signed by their owner, so that others can pass them on and nobody can change them.
+//! Facts signed by their owner, so that other members can forward them but not alter them.
 //!
-//! Each change of a map is signed once, over trust domain, owner, life of the map, key, version, value, and a sum over
-//! all that the map holds at that version. The sum shows what somebody who passes facts on has left out.
+//! Each change to a map is signed once. The signature covers the trust domain, owner, map incarnation, key,
+//! version, value, and a checksum of the whole map at that version. The checksum reveals entries that a
+//! forwarder has omitted.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,10 +16,10 @@ use sha2::{Digest, Sha256};
 
 /// Length of an Ed25519 signature, in bytes.
 const SIGNATURE_LEN: usize = 64;
-/// Certificates of an owner at most.
+/// Maximum length of an owner's certificate chain.
 const CHAIN_MAX: usize = 4;
 
-/// Signs with an Ed25519 key; `None` if it cannot.
+/// A function that signs with an Ed25519 key. Returns `None` on failure.
 pub type Sign = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
 /// Makes the owner's signatures.
@@ -26,9 +27,9 @@ pub type Sign = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 pub struct Signer {
     /// Name of the trust domain.
     pub domain: String,
-    /// Who signs.
+    /// The signing member.
     pub owner: Identity,
-    /// Signs.
+    /// The signing function.
     pub sign: Sign,
 }
 
@@ -38,7 +39,7 @@ impl fmt::Debug for Signer {
     }
 }
 
-/// What is signed.
+/// The data that a signature covers.
 #[derive(Encode, Decode)]
 struct Statement {
     domain: String,
@@ -86,7 +87,7 @@ fn text(
     wire::encode(&statement).ok()
 }
 
-/// What one entry adds to the sum of its map.
+/// Returns one entry's contribution to the map's checksum.
 pub(super) fn share(key: &str, version: u64) -> u64 {
     let mut hash = Sha256::new();
     hash.update(version.to_le_bytes());
@@ -95,21 +96,21 @@ pub(super) fn share(key: &str, version: u64) -> u64 {
     digest.first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
 }
 
-/// Why facts are not their owner's.
+/// The reason why signed facts failed verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    /// Not one seal for each fact, or facts out of order.
+    /// The seals do not match the facts one to one, or the facts are out of order.
     #[error("facts of {owner} are not one signature each, in the order of their versions, up to the last")]
     Shape {
-        /// Whose they are said to be.
+        /// The claimed owner.
         owner: Identity,
     },
     /// A signature that is not the owner's.
     #[error("{owner} has not signed version {version} of {key:?}")]
     Signature {
-        /// Whose it is said to be.
+        /// The claimed owner.
         owner: Identity,
-        /// The fact, cut to 80 characters.
+        /// The fact's key, truncated to 80 characters.
         key: String,
         /// Its version.
         version: u64,

@@ -1,4 +1,4 @@
-//! Deltas, signatures, and what becomes of them on the way.
+//! Tests of deltas and signatures, including forwarding and tampering.
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 use codeco_protocol::ids::{ClusterName, NodeName, Role};
@@ -101,7 +101,7 @@ fn signed_state() -> (OwnState, Vec<u8>) {
     (OwnState::signed(1, signer), public)
 }
 
-/// Whatever is passed on, in whatever pieces and order: it is the owner's, and complete in the end.
+/// Forwarded facts verify as the owner's and converge, regardless of chunking and order.
 #[test]
 fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
     for seed in 0..10 {
@@ -124,7 +124,7 @@ fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
             };
             let Some(sealed) = sealed.filter(|sealed| !sealed.delta.facts.is_empty()) else { continue };
             verify_with(&sealed, "d", &key).unwrap();
-            // Of what is behind already nothing is taken.
+            // Deltas that the receiver is already past change nothing.
             match views[to].apply_sealed(BootTime(1), sealed, false) {
                 Ok(()) | Err(StateError::Gap { .. }) => {}
                 Err(error) => panic!("seed {seed}: {error}"),
@@ -213,7 +213,7 @@ fn state_of_an_earlier_life_is_never_fresh() {
     assert_eq!(views.get(MemberId(1)).unwrap().fresh_at, BootTime(8));
 }
 
-/// Three receivers that pass on what they hear, in any order and with repeats, end up equal.
+/// Three receivers that forward deltas in any order, with duplicates, converge.
 #[test]
 fn state_passed_on_in_any_order_ends_up_the_same() {
     for seed in 0..50 {
@@ -238,7 +238,7 @@ fn state_passed_on_in_any_order_ends_up_the_same() {
                     None => continue,
                 },
             };
-            // A gap or an old word is refused, and changes nothing.
+            // A delta with a gap or from an earlier life is rejected and changes nothing.
             let _ = views[to].apply(BootTime(1), &owner(), delta);
         }
         for view in &mut views {

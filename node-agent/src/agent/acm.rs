@@ -1,4 +1,5 @@
-//! Advanced Cluster Management on a node: the home of applications given to it, and its API.
+//! Advanced Cluster Management (ACM) on a node: the home for applications submitted to this node, and its
+//! API.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,10 +21,10 @@ use tokio::task::JoinHandle;
 use super::AgentError;
 use super::options::AgentConfig;
 
-/// Name of the file with the hashes of API tokens that hubs have given out.
+/// Name of the file with the hashes of the API tokens that hubs have issued.
 const TOKENS_FILE: &str = "hub-tokens.json";
 
-/// The API tokens this node has heard of.
+/// Opens the store of API tokens that this node has learned from hubs.
 pub(super) fn tokens(state: &Path) -> Result<Arc<ApiTokens>, AgentError> {
     let path = state.join(TOKENS_FILE);
     let opened = ApiTokens::open_heard(&path);
@@ -32,7 +33,7 @@ pub(super) fn tokens(state: &Path) -> Result<Arc<ApiTokens>, AgentError> {
         .map_err(|e| AgentError::State { path: path.display().to_string(), detail: e.to_string() })
 }
 
-/// The home of applications, its view of clusters, and the tokens, as supervised children.
+/// Builds the supervised actors of ACM: the home, the feed of cluster views, and the token synchronization.
 pub(super) fn children(
     config: &AgentConfig,
     member: &Arc<Member>,
@@ -54,7 +55,7 @@ pub(super) fn children(
     (vec![home, clusters, heard], home_ref)
 }
 
-/// Answers people, if this node is to.
+/// Starts the API server, if an API address is configured.
 pub(super) async fn serve(
     config: &AgentConfig,
     member: &Arc<Member>,

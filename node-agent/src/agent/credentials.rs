@@ -1,4 +1,4 @@
-//! How the agent gets its first certificate. How it keeps it fresh: `renewal`.
+//! Obtains the agent's first certificate. Renewal is in the `renewal` module.
 
 use std::time::{Duration, Instant};
 
@@ -12,37 +12,37 @@ use super::options::{AgentConfig, JOIN_DEADLINE};
 
 pub(super) const KEY_FILE: &str = "member.key";
 pub(super) const CERTIFICATE_FILE: &str = "member.pem";
-/// Time for one try to join.
+/// Timeout of one join attempt.
 const TRY_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Why the agent has no certificate.
+/// The reason why the agent could not obtain a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum EnrolError {
-    /// Nothing to join with.
+    /// No join token was given.
     #[error(
         "this node has no certificate yet ({0}) and was given no join token: make one with \
          `codeco token create --cluster NAME` and pass it as --join or CODECO_JOIN"
     )]
     NoToken(String),
-    /// Nowhere to join.
+    /// No hub address was given.
     #[error("this node has no certificate yet and was given no hub to join: pass its UDP address as --hub")]
     NoHub,
-    /// The key.
+    /// The private key could not be created, loaded or saved.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// What is on disk cannot be used.
+    /// The stored credentials are unusable.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// The hub.
+    /// Joining through a hub failed.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// The electorate that this node founds.
+    /// The journal of the electorate that this node founds could not be written.
     #[error("the electorate of this cluster was not founded: {0}; make another token with --founds")]
     Journal(#[from] JournalError),
-    /// The folder was another member's.
+    /// The journals of the state folder's previous member could not be moved aside.
     #[error("the journals of the member that had this folder before cannot be set aside: {0}")]
     Former(std::io::Error),
-    /// The certificate is not a node's.
+    /// The certificate does not belong to a node.
     #[error("the certificate in {0} is not a node's")]
     NotANode(String),
 }
@@ -64,7 +64,8 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     let (credentials, founds) = join(config, clock, &token, &key).await?;
     super::swm::set_journals_aside(&config.state).map_err(EnrolError::Former)?;
     if founds {
-        // Before the certificate: whoever has that never joins again, and a cluster without electorate is of no use.
+        // Found the electorate before saving the certificate: a node with a certificate never joins again, so
+        // a crash in between would leave the cluster without an electorate.
         super::swm::found_electorate(&config.state, credentials.identity().id)?;
     }
     credentials.save_certificates(&certificate_path)?;
@@ -72,8 +73,9 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     Ok(credentials)
 }
 
-/// Tries every hub in turn until one answers. A refusal is final; silence is not, nor, beside it, that another hub does
-/// not know the token: the silent one may be the one that does.
+/// Tries the hubs in turn until one accepts. A timeout is retried and a refusal is final, with one exception:
+/// once a hub has not responded, «unknown token» or «unavailable» from another hub is retried too, because
+/// the unresponsive hub may know the token.
 async fn join(
     config: &AgentConfig,
     clock: &TrustClock,

@@ -1,4 +1,4 @@
-//! Energy of this node: one source is read now and then, and account is kept (docs/energy.md).
+//! Energy accounting on this node: periodically reads one source and updates the accounts (docs/energy.md).
 
 use std::fs::File;
 use std::io::{BufReader, Read as _, Write as _};
@@ -26,21 +26,21 @@ use super::workloads::Workloads;
 use super::{LedgerRef, Periodic};
 use crate::runtime::{RunningReplica, kubernetes::pod_name};
 
-/// Longest wait for Kepler's whole answer.
+/// Timeout for Kepler's complete response.
 const KEPLER_DEADLINE: Duration = Duration::from_secs(5);
-/// Between two times that the accounts are written down. What is counted since is counted again.
+/// Interval between saves of the accounts. After a restart, energy used since the last save is counted again.
 const SAVE_EVERY: Micros = Micros::from_secs(30);
-/// Label of a node that declares its power, such as `60-180`.
+/// Node label that declares the idle and full power in watts, such as `60-180`.
 const POWER_LABEL: &str = "codeco.he-codeco.eu/power-watts";
 
-/// How energy is read.
+/// Configuration of energy measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnergyConfig {
-    /// Address of Kepler's metrics on this node.
+    /// URL of Kepler's metrics on this node.
     pub kepler: Option<String>,
-    /// Folder of the energy registers; `None` leaves them alone.
+    /// Folder of the RAPL energy counters; `None` disables them.
     pub rapl: Option<PathBuf>,
-    /// Between two readings.
+    /// Interval between readings.
     pub period: Duration,
 }
 
@@ -75,7 +75,7 @@ impl EnergyConfig {
     }
 }
 
-/// Power when idle and at full load, from the labels of a node.
+/// Parses the idle and full-load power from a node's labels.
 pub(super) fn declared_by(labels: &[(String, String)]) -> Option<(MilliWatts, MilliWatts)> {
     let (_, text) = labels.iter().find(|(key, _)| key == POWER_LABEL)?;
     let watts = |part: &str| part.parse::<u32>().ok().map(|watts| MilliWatts(u64::from(watts) * 1_000));
@@ -91,12 +91,12 @@ pub(super) fn declared_by(labels: &[(String, String)]) -> Option<(MilliWatts, Mi
     range
 }
 
-/// Where figures come from.
+/// The source of energy readings.
 enum Origin {
     Kepler(ureq::Agent, String),
     Rapl(Registers),
     Curve(MilliWatts, MilliWatts),
-    /// Nowhere, and why.
+    /// No source is available; holds the reason.
     Nowhere(String),
 }
 
@@ -105,7 +105,7 @@ impl Origin {
         if let Some(address) = &config.energy.kepler {
             let agent = ureq::Agent::config_builder()
                 .timeout_global(Some(KEPLER_DEADLINE))
-                // It is on this very node.
+                // Kepler runs on this node, so no proxy is needed.
                 .proxy(None)
                 .max_redirects(0)
                 .build();
@@ -140,18 +140,18 @@ struct State {
     range: PowerRange,
     news: News,
     sampler: Sampler,
-    /// When the accounts were last written down.
+    /// Time of the last save of the accounts.
     saved: Option<BootTime>,
-    /// Power of late.
+    /// Most recent power reading.
     power: Option<MilliWatts>,
-    /// What is told to placement.
+    /// The idle and full-load power reported to placement.
     told_range: Option<(MilliWatts, MilliWatts)>,
-    /// Why nothing new is known.
+    /// The reason why there is no current reading; empty if there is none.
     trouble: String,
     failures: u64,
 }
 
-/// See the module.
+/// The energy accounting of this node.
 pub(super) struct Energy {
     origin: Origin,
     declared: Option<(MilliWatts, MilliWatts)>,
@@ -202,7 +202,7 @@ impl Energy {
         })
     }
 
-    /// What a replica is to the accounts.
+    /// Converts a running replica to its entry for the accounts.
     fn run(&self, replica: &RunningReplica) -> Run {
         let workload = &replica.workload;
         let spec = &workload.spec;
@@ -215,7 +215,7 @@ impl Energy {
         }
     }
 
-    /// Reads the source once. Blocks for as long as that takes.
+    /// Reads the source once, blocking. Returns a fact if there is a change worth publishing.
     fn look(&self, runs: Vec<Run>, capacity: MilliCpu) -> Option<EnergyFact> {
         let now = boot_now();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -274,7 +274,7 @@ impl Energy {
             }
             Origin::Rapl(registers) => Drawn::Counted(registers.read()?),
             Origin::Curve(idle, full) => {
-                // The first look only begins to measure the load.
+                // The first sample only sets the baseline for measuring the load.
                 let Some(load) = load else { return Ok(None) };
                 Drawn::Power(power_at(*idle, *full, load))
             }
@@ -314,7 +314,7 @@ impl Energy {
         }
     }
 
-    /// For Prometheus. What is unknown has no sample.
+    /// Returns the Prometheus metrics. Unknown values have no sample.
     #[allow(clippy::cast_precision_loss)]
     pub(super) fn metrics(&self) -> Vec<Metric> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -361,7 +361,7 @@ impl Energy {
     }
 }
 
-/// The accounts as they were last written down.
+/// Loads the last saved accounts.
 fn kept(path: &Path) -> Result<Meter, String> {
     let Ok(file) = File::open(path) else { return Ok(Meter::default()) };
     let mut bytes = Vec::new();
@@ -370,7 +370,8 @@ fn kept(path: &Path) -> Result<Meter, String> {
     wire::decode(&bytes).map_err(|e| e.to_string())
 }
 
-/// Reads energy, tells others of it, and the ledger what power follows from load.
+/// Builds the actor that samples energy, publishes it as a fact, and sends the node's power range to the
+/// ledger.
 pub(super) fn energy(
     config: &AgentConfig,
     energy: &Arc<Energy>,
@@ -385,7 +386,7 @@ pub(super) fn energy(
         let (energy, member, workloads) = (Arc::clone(&energy), Arc::clone(&member), Arc::clone(&workloads));
         let ledger = ledger.clone();
         async move {
-            // Without knowing what runs nothing is read: the next time makes up for it.
+            // Skip this sample if the running replicas are unknown. The next sample covers the gap.
             let Ok(running) = workloads.runtime.list().await else { return Ok(()) };
             let running = running.iter().filter(|replica| !replica.phase.is_ended());
             let runs = running.map(|replica| energy.run(replica)).collect();
@@ -397,7 +398,7 @@ pub(super) fn energy(
             }
             let range = energy.state.lock().unwrap_or_else(PoisonError::into_inner).told_range;
             if let Some((idle, full)) = range {
-                // A ledger that is being restarted is told next time.
+                // A restarting ledger misses this message and gets the next one.
                 let _ = ledger.try_send(CoreMessage::Input(LedgerInput::Power(idle, full)));
             }
             Ok(())

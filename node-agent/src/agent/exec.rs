@@ -1,5 +1,5 @@
-//! Commands that operators run in replicas. Each is a session whose output is fetched piece by piece, because a question to a
-//! node has a short deadline.
+//! Commands that operators run in replicas. Requests to a node have a short deadline, so each command is a
+//! session whose output is fetched in chunks.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -13,18 +13,19 @@ use tokio::process::{Child, Command};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Most commands of a node at a time.
+/// Maximum number of concurrent commands on a node.
 const SESSIONS_MAX: usize = 8;
-/// Most bytes of each output in one answer. A command that writes more waits for the next question.
+/// Maximum bytes of each output stream per response. A command that writes more blocks until the next
+/// request.
 const PIECE_LEN: usize = 64 << 10;
-/// Longest wait of a question for output.
+/// Maximum time that a request waits for output.
 const OUTPUT_WAIT: Duration = Duration::from_millis(500);
-/// A command that nobody has asked about for so long is ended.
+/// A command whose output is not fetched for this long is stopped.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 
 type Questions = mpsc::Sender<oneshot::Sender<ExecView>>;
 
-/// The commands under way.
+/// The running commands.
 #[derive(Default)]
 pub(super) struct Sessions(Mutex<BTreeMap<u32, Questions>>);
 
@@ -33,7 +34,7 @@ impl Sessions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts `words`, which must end when their standard input closes.
+    /// Starts the command line `words`. The program must exit when its standard input closes.
     pub(super) fn start(&self, words: &[OsString]) -> Result<ExecView, String> {
         let mut all = self.all();
         all.retain(|_, questions| !questions.is_closed());
@@ -50,7 +51,7 @@ impl Sessions {
         Ok(ExecView { session, ..ExecView::default() })
     }
 
-    /// The output since the last question.
+    /// Returns the output since the last request.
     pub(super) async fn fetch(&self, session: u32) -> Result<ExecView, String> {
         let gone = || "the command is not known on the replica's node any more".to_owned();
         let (answer, answered) = oneshot::channel();
@@ -60,7 +61,7 @@ impl Sessions {
 }
 
 async fn serve(session: u32, mut child: Child, mut asked: mpsc::Receiver<oneshot::Sender<ExecView>>) {
-    // Held here: waiting for a child closes its standard input.
+    // Take stdin out of the child, because `wait` would close it.
     let (_stdin, Some(mut stdout), Some(mut stderr)) =
         (child.stdin.take(), child.stdout.take(), child.stderr.take())
     else {
@@ -82,7 +83,7 @@ async fn serve(session: u32, mut child: Child, mut asked: mpsc::Receiver<oneshot
                 }
             }
         };
-        // No output in time is an answer too.
+        // On timeout, respond with empty output.
         let _ = timeout(OUTPUT_WAIT, piece).await;
         if answer.send(ExecView { session, stdout: out, stderr: err, exit_code }).is_err()
             || exit_code.is_some()

@@ -1,4 +1,4 @@
-//! Answers of the agent to questions of hubs, and of members of its own cluster.
+//! Handles inspection requests from hubs and from other members.
 
 use std::sync::Arc;
 
@@ -29,18 +29,19 @@ pub(super) struct AgentInspector {
     pub(super) links: ChildRef<LinksMessage>,
     pub(super) rebalancer: Arc<Rebalancer>,
     pub(super) sessions: super::exec::Sessions,
-    /// Told once this node is to stop for good.
+    /// Notified when this node must stop permanently.
     pub(super) leaves: Arc<tokio::sync::Notify>,
 }
 
-/// Between the answer to an order to leave and what it ends: the answer is to be on its way before the connection ends.
+/// Delay between accepting a leave request and shutting down, so that the response is sent before the
+/// connection closes.
 const FAREWELL: std::time::Duration = std::time::Duration::from_millis(300);
 
 #[async_trait]
 impl Inspector for AgentInspector {
     async fn answer(&self, from: &Identity, request: InspectRequest) -> Result<Vec<u8>, String> {
         let of_ours = from.cluster() == Some(&self.cluster);
-        // What people of any cluster may see, they see through the member they ask.
+        // Read-only views are open to members of any cluster, which fetch them on behalf of their API users.
         let is_view = matches!(
             request,
             InspectRequest::Events
@@ -79,7 +80,8 @@ impl Inspector for AgentInspector {
                     ask(&home, move |home, _, _| page(home, after)).await.map_err(|e| e.to_string())?;
                 codeco_protocol::wire::encode(&pages).map_err(|e| e.to_string())
             }
-            // An operator's word comes by a hub, or by this member's own API; a lead passes it on.
+            // An operator's request arrives through a hub or this member's own API. The lead forwards
+            // `Forget`.
             InspectRequest::Unenrol { node, forced } if from.is_hub() || *from == self.member.commons.own => {
                 self.unenrol(node, forced).await
             }
@@ -91,7 +93,7 @@ impl Inspector for AgentInspector {
                     .map(|()| Vec::new())
                     .map_err(|e| format!("{e:?}"))
             }
-            // An operator's word, passed on by whoever was asked.
+            // An operator's request, forwarded by the member whose API received it.
             InspectRequest::Leave => self.leave().await,
             InspectRequest::Unenrol { .. } | InspectRequest::Forget(_) => {
                 Err("only hubs and the lead may have a member forgotten".into())
@@ -106,7 +108,7 @@ impl Inspector for AgentInspector {
             InspectRequest::ReleaseBrake => {
                 Err("only hubs and members of the same cluster may release the brake".into())
             }
-            // Looking changes nothing; whoever asked was asked by an operator.
+            // A preview changes nothing, and the sender acts on behalf of an operator.
             InspectRequest::Rebalance { apply, moves } => {
                 let told = self.rebalancer.rebalance(apply, moves).await?;
                 serde_json::to_vec(&told).map_err(|e| e.to_string())
@@ -139,7 +141,8 @@ impl AgentInspector {
         told.await.map(|()| Vec::new()).map_err(|e| format!("it is not known whether that was taken: {e}"))
     }
 
-    /// Stops for good. What may still be given work, or has some, stays: a stop must never be what moves it.
+    /// Stops this node permanently. Refused unless it is drained and empty, so that leaving never causes
+    /// replicas to move.
     async fn leave(&self) -> Result<Vec<u8>, String> {
         let ledger = self.workloads.ledger.get().ok_or("the node's ledger does not run yet")?;
         let told = ask(ledger, |ledger, _, _| (ledger.upkeep(), ledger.held_briefs().len()));
@@ -170,7 +173,7 @@ impl AgentInspector {
         told.await.map(|()| Vec::new()).map_err(|e| format!("it is not known whether that was taken: {e}"))
     }
 
-    /// Has the lead of this process take an operator's word that the nodes it misses are gone.
+    /// Passes an operator's confirmation that the missing nodes are gone to the lead in this process.
     async fn release_brake(&self) -> Result<Vec<u8>, String> {
         let told = ask(&self.elector, |elector, now, out| elector.command(now, out, Lead::release_brake));
         told.await
@@ -184,7 +187,7 @@ impl AgentInspector {
         self.member.fact().lead == Some(member.id)
     }
 
-    /// Has the lead of this process forget a node.
+    /// Asks the lead in this process to forget a node.
     async fn unenrol(&self, node: MemberId, forced: bool) -> Result<Vec<u8>, String> {
         let told = ask(&self.elector, move |elector, now, out| {
             elector.command(now, out, |lead, now, out| lead.forget(now, node, forced, out))
@@ -244,14 +247,14 @@ impl AgentInspector {
     }
 }
 
-/// Which end of a list is the newer one.
+/// The end of a list that holds the newest items, and is kept when truncating.
 #[derive(Clone, Copy)]
 enum Keep {
     First,
     Last,
 }
 
-/// As JSON; where it would be too long for one answer, older items are left out.
+/// Serializes `items` as JSON, dropping the oldest if the response would be too large.
 fn json<T: serde::Serialize>(items: &[T], keep: Keep) -> Result<Vec<u8>, String> {
     const ANSWER_MAX: usize = 900 << 10;
     let mut items = items;

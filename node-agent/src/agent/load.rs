@@ -1,4 +1,5 @@
-//! PDLC on a node: its load is measured and remembered; where it leads, forecasts are made, judged, and given to the lead.
+//! PDLC on a node: measures and records the node's load. On the lead, it also makes and evaluates forecasts
+//! and sends them to the lead as advice.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,19 +25,20 @@ use futures::FutureExt as _;
 use super::options::AgentConfig;
 use super::watch::{AgentWatcher, Seat};
 
-/// Shortest pause between two looks.
+/// Minimum interval between polls.
 const LOOK_MIN: Duration = Duration::from_millis(20);
-/// Longest pause between two looks at what others have told.
+/// Maximum interval between polls of the other nodes' load summaries.
 const LOOK_MAX: Duration = Duration::from_secs(5);
-/// Advice is good for so many looks.
+/// Validity of advice, in poll intervals.
 const ADVICE_LOOKS: u64 = 4;
-/// And at least for this long: a busy machine is no dead actor.
+/// Minimum validity of advice, so that a busy machine is not mistaken for a dead forecaster.
 const ADVICE_MIN: Micros = Micros::from_secs(3);
 
 type Child = (&'static str, (ChildSpec, ChildRef<PeriodicMessage>));
 type ElectorRef = ChildRef<CoreMessage<Elector>>;
 
-/// The actors of PDLC on this node: one that measures, and one that forecasts and judges while this node leads.
+/// Builds the PDLC actors: one measures the load, and one makes and evaluates forecasts while this node is
+/// the lead.
 pub(super) fn children(
     config: &AgentConfig,
     cluster: &ClusterName,
@@ -49,7 +51,7 @@ pub(super) fn children(
     let elector = elector.clone();
     let pdlc = pdlc(config, judge, member, watcher.seat(), elector, policy);
     if config.learning == Learning::Off {
-        // Only says so, while it leads.
+        // This actor then only publishes that learning is off, while this node is the lead.
         return vec![("pdlc", pdlc)];
     }
     vec![("load", load(config, member, policy)), ("pdlc", pdlc)]
@@ -75,7 +77,7 @@ impl Meter {
         Self { sampler: Sampler::new(config.load_replay.clone()), history, file, told: 0 }
     }
 
-    /// Measures, and returns what is news for others.
+    /// Takes a sample. Returns the load summary if it has changed since it was last published.
     fn look(&mut self, now: WallTime, member: &Member) -> Option<LoadFact> {
         let measured = self.sampler.sample(self.history.step_of(now));
         if let Some((cpu, memory)) = measured.and_then(|(c, m)| Some((thousandths(c)?, thousandths(m)?))) {
@@ -112,7 +114,8 @@ fn load(
     periodic_child("load", policy, period, move || {
         let (meter, member) = (Arc::clone(&meter), Arc::clone(&member));
         async move {
-            // Reads of /proc and writes to the page cache: short, and nobody else has the lock.
+            // Blocking is acceptable: reads of /proc and writes to the page cache are short, and the lock is
+            // uncontended.
             let news = meter.lock().unwrap_or_else(PoisonError::into_inner).look(wall_now(), &member);
             if let Some(fact) = news {
                 member.commons.publish_fact(&FactKey::Load, Fact::Load(Box::new(fact)));
@@ -123,7 +126,7 @@ fn load(
     })
 }
 
-/// The model this node knows best: what hubs publish, and what was kept from earlier.
+/// The newest model known to this node, either published by a hub or loaded from disk.
 struct Shelf {
     path: PathBuf,
     best: Option<ModelFact>,
@@ -138,7 +141,8 @@ impl Shelf {
         Self { path: path.to_owned(), best }
     }
 
-    /// Only hubs publish models. A damaged one is passed to the judge, which says so, but not kept.
+    /// Returns the newest model; only hubs publish models. A corrupt model is returned, so that the judge
+    /// reports it, but is not stored.
     fn look(&mut self, member: &Member) -> Option<ModelFact> {
         let have = self.best.as_ref().map_or(0, |fact| fact.version);
         let newer = member.commons.with_views(|views| {
@@ -180,12 +184,12 @@ fn pdlc(
             let model = if off { None } else { shelf.look(&member) };
             if leads {
                 let advice = advise(judge, model.as_ref(), &member, good_for.max(ADVICE_MIN.0));
-                // An elector that is being restarted decides without advice until the next look.
+                // A restarting elector decides without advice until the next poll.
                 let _ = elector.try_send(CoreMessage::Input(ElectorInput::Advice(advice)));
                 let _ = elector
                     .try_send(CoreMessage::Input(ElectorInput::Clock(codeco_actors::clock::wall_now())));
             } else {
-                // Another one speaks for this cluster.
+                // Another node is the lead and publishes this cluster's gate.
                 member.commons.publish(|state| {
                     state.remove(&FactKey::Gate);
                 });
@@ -214,7 +218,7 @@ fn advise(judge: &mut Judge, model: Option<&ModelFact>, member: &Member, good_fo
     }
 }
 
-/// Summaries of the nodes of this cluster, each in the node's own words; its own included.
+/// Collects the load summaries that the nodes of this cluster have published, including this node's.
 fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
     let commons = &member.commons;
     let mut told: Vec<_> = commons.with_views(|views| {

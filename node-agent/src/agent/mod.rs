@@ -1,4 +1,4 @@
-//! The agent's process: its tree of actors, its start and its end.
+//! The agent process: its supervision tree, startup and shutdown.
 
 mod acm;
 mod credentials;
@@ -53,76 +53,76 @@ pub use options::{AgentConfig, AgentOptions, RuntimeKind};
 pub use renewal::RenewalError;
 use renewal::Renewals;
 
-/// Why the agent cannot run.
+/// An error that prevents the agent from running.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// Its state folder.
+    /// The state folder is unusable.
     #[error("state folder {path}: {detail}")]
     State {
         /// The folder.
         path: String,
-        /// What is wrong.
+        /// Description of the error.
         detail: String,
     },
-    /// Its certificate.
+    /// No certificate could be obtained.
     #[error(transparent)]
     Enrol(#[from] EnrolError),
-    /// What it keeps for the next one.
+    /// The state for certificate renewal is unusable.
     #[error(transparent)]
     Renewal(#[from] RenewalError),
-    /// Its place in the fabric.
+    /// The agent could not start as a member of the fabric.
     #[error(transparent)]
     Member(#[from] MemberError),
-    /// Its runtime.
+    /// The process runtime could not be reached.
     #[error(transparent)]
     Runtime(#[from] ConnectError),
-    /// Its node in Kubernetes.
+    /// The Kubernetes runtime could not be started.
     #[error(transparent)]
     Kubernetes(#[from] KubernetesError),
-    /// Its HTTP address.
+    /// The health and metrics address could not be bound.
     #[error("cannot listen on {address} for /healthz, /readyz and /metrics: {source}")]
     Http {
         /// The address.
         address: std::net::SocketAddr,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// Its API.
+    /// The API server could not be started.
     #[error("cannot serve the API at {address}: {detail}; choose another address with --api, or --api none")]
     Api {
         /// The address.
         address: std::net::SocketAddr,
-        /// What is wrong.
+        /// Description of the error.
         detail: String,
     },
-    /// Its root supervisor.
+    /// The root supervisor could not be started.
     #[error("the supervision tree was not started: {0}")]
     Tree(String),
 }
 
-/// Programs the process runtime needs beside the agent.
+/// Command lines of the helper programs that the process runtime needs.
 #[derive(Debug, Clone)]
 pub struct Helpers {
-    /// Ends up in [`crate::guard::run`].
+    /// Command line that runs [`crate::guard::run`].
     pub guard: Vec<OsString>,
-    /// Ends up in [`crate::guard::shim`].
+    /// Command line that runs [`crate::guard::shim`].
     pub shim: Vec<OsString>,
 }
 
-/// Between two rounds of MDM.
+/// Interval between MDM rounds.
 const MDM_PERIOD: Duration = Duration::from_secs(5);
 
 type Reports = mpsc::Receiver<RuntimeEvent>;
 
-/// What is to be ended with the agent, besides its actors.
+/// The concrete runtime, for setup and shutdown steps that the `Runtime` trait does not cover.
 enum Engine {
     Simulated,
     Kubernetes(Arc<KubernetesRuntime>),
     Process(Arc<ProcessRuntime>),
 }
 
-/// Runs the agent until `shutdown` resolves, then ends it in order. Boxed at both ends, so that it is compiled here and
-/// not once more in every program that runs it.
+/// Runs the agent until `shutdown` resolves, then stops it gracefully. Both futures are boxed, so that this
+/// code is compiled once here and not again in every program that calls it.
 ///
 /// # Errors
 /// [`AgentError`] if it cannot start.
@@ -164,7 +164,7 @@ async fn run_until(
     let (runtime, reports, engine) = start_runtime(&config, helpers).await?;
     let workloads = workloads::Workloads::new(runtime, Arc::clone(&member));
     if let Engine::Kubernetes(runtime) = &engine {
-        // What people have declared wins.
+        // Configured labels take precedence over the Kubernetes node's labels.
         let known =
             runtime.labels().iter().filter(|(key, _)| !config.labels.iter().any(|(own, _)| own == key));
         let known: Vec<(String, String)> = known.cloned().collect();
@@ -235,7 +235,7 @@ async fn run_until(
         object: config.name.to_string(),
         message: "stops in order".into(),
     });
-    // Requests under way end first, then the actors they ask.
+    // Finish in-flight API requests before stopping the actors that serve them.
     let _ = stop_api.send(true);
     if let Some((server, _)) = api {
         let _ = tokio::time::timeout(Duration::from_secs(2), server).await;
@@ -248,12 +248,12 @@ async fn run_until(
     }
     member.leave().await;
     drop(stop_http);
-    // The server ends with its last request; it has nothing to lose.
+    // The health server exits after its last request. It has no state, so a timeout is harmless.
     let _ = tokio::time::timeout(Duration::from_secs(1), server).await;
     Ok(())
 }
 
-/// One agent per state folder. The lock goes with the process.
+/// Locks the state folder, so that only one agent uses it. The lock is released when the process exits.
 fn lock_state(path: &Path) -> Result<File, AgentError> {
     let state = |detail: String| AgentError::State { path: path.display().to_string(), detail };
     std::fs::create_dir_all(path).map_err(|e| state(e.to_string()))?;
@@ -303,11 +303,11 @@ struct Tree {
     supervision: mpsc::Receiver<codeco_actors::supervision::Event>,
     home: codeco_actors::acm::home::HomeRef,
     faults: Faults,
-    /// Told once an operator has this node stop for good.
+    /// Notified when an operator asks this node to stop permanently.
     leaves: Arc<tokio::sync::Notify>,
 }
 
-/// Puts the tree together: links, MDM, NetMA, identity, and SWM with elector, workloads and ledger.
+/// Builds the supervision tree: links, MDM, NetMA, identity, and SWM with elector, workloads and ledger.
 fn plant(
     config: &AgentConfig,
     cluster: &ClusterName,
@@ -436,7 +436,7 @@ type Periodic =
     (codeco_actors::supervision::ChildSpec, codeco_actors::supervision::ChildRef<PeriodicMessage>);
 type LedgerRef = codeco_actors::supervision::ChildRef<CoreMessage<codeco_placement::ledger::Ledger>>;
 
-/// Meta Data Manager: what this node has, and what its host is.
+/// Builds the Meta Data Manager (MDM), which reports this node's capacity and facts about its host.
 fn mdm(
     config: &AgentConfig,
     member: &Arc<Member>,
@@ -455,7 +455,7 @@ fn mdm(
     });
     let round = Arc::new(AtomicU32::new(0));
     periodic_child("mdm", policy, MDM_PERIOD, move || {
-        // Where the runtime knows better, it tells whenever that changes.
+        // A runtime that knows the actual capacity reports each change itself.
         let is_declared = workloads.room_now().is_none();
         let input = LedgerInput::Capacity { capacity: capacity.clone(), foreign: Default::default() };
         let (ledger, member, looker) = (ledger.clone(), Arc::clone(&member), Arc::clone(&looker));
@@ -463,7 +463,7 @@ fn mdm(
         let looks = round.fetch_add(1, Ordering::Relaxed).is_multiple_of(rounds.max(1));
         async move {
             if is_declared {
-                // A ledger that is being restarted is told its size at its start.
+                // A restarting ledger gets the capacity at startup, so a lost message is harmless.
                 let _ = ledger.try_send(CoreMessage::Input(input));
             }
             member.spread_readiness();
@@ -478,7 +478,8 @@ fn mdm(
     })
 }
 
-/// Network Management and Adaptation: what this node measures of the network goes to its ledger, which tells the lead.
+/// Builds Network Management and Adaptation (NetMA), which sends this node's network measurements to the
+/// ledger. The ledger reports them to the lead.
 fn netma(
     member: &Arc<Member>,
     ledger: &LedgerRef,
@@ -491,12 +492,12 @@ fn netma(
             NetworkWord::RoundTrips(list) => LedgerInput::RoundTrips(list),
             NetworkWord::Coordinate(coordinate) => LedgerInput::Coordinate(coordinate),
         };
-        // As above.
+        // A lost message is harmless, as for the capacity above.
         let _ = ledger.try_send(CoreMessage::Input(input));
     })
 }
 
-/// Keeps the certificate fresh, and trust up to date.
+/// Builds the actor that renews the certificate and keeps the trust list up to date.
 fn identity(
     renewals: &Arc<Renewals>,
     member: &Arc<Member>,
@@ -508,7 +509,8 @@ fn identity(
         let (renewals, member, watcher) = (Arc::clone(&renewals), Arc::clone(&member), Arc::clone(&watcher));
         async move {
             let lead = watcher.lead();
-            // Who decides for the cluster may also certify its nodes: without a hub nobody else could.
+            // The lead may also certify the nodes of its cluster, because no other member could while the
+            // hubs are unreachable.
             let entitled = lead == Some(member.commons.own.id);
             renewals.tick(&member, lead, entitled).await
         }

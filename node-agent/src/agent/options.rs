@@ -26,189 +26,196 @@ use serde::{Deserialize, Serialize};
 
 use super::energy::EnergyConfig;
 
-/// Replicas that a cluster moves to better places in an hour of its own accord, unless configured otherwise.
+/// Default limit on automatic rebalancing moves per cluster and hour.
 const MOVES_PER_HOUR: u32 = 8;
-/// Milliseconds between two looks for them.
+/// Default interval between rebalancing checks, in milliseconds.
 const REBALANCE_MS: u64 = 60_000;
 
-/// What starts replicas.
+/// The runtime that runs replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum RuntimeKind {
-    /// Nothing is started; replicas are played.
+    /// Simulate replicas without starting anything.
     Simulated,
-    /// The container's command runs as a process of this machine.
+    /// Run each container's command as a process on this machine.
     Process,
-    /// Pods of a Kubernetes cluster, on the node that has this agent's name.
+    /// Run replicas as Kubernetes pods, on the node that has this agent's name.
     Kubernetes,
 }
 
-/// Options of the node agent. Flags win over the environment, the environment over the file.
+/// Options of the node agent. Flags override environment variables, which override the configuration file.
 #[derive(Debug, Clone, Default, PartialEq, Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub struct AgentOptions {
-    /// TOML file with any of these options.
+    /// Configuration file (TOML). It can set any of these options.
     #[arg(long, env = "CODECO_AGENT_CONFIG")]
     #[serde(skip)]
     pub config: Option<PathBuf>,
-    /// Print the configuration that results, and exit.
+    /// Print the merged configuration and exit.
     #[arg(long)]
     #[serde(skip)]
     pub print_config: bool,
-    /// Folder for everything the agent keeps [default: /var/lib/codeco/agent].
+    /// Directory for the agent's persistent state [default: /var/lib/codeco/agent].
     #[arg(long, env = "CODECO_STATE")]
     pub state: Option<PathBuf>,
-    /// Name of this node within its cluster [default: the host's name].
+    /// Name of this node within its cluster [default: the host name].
     #[arg(long, env = "CODECO_NODE_NAME")]
     pub name: Option<String>,
-    /// UDP address to listen on and to dial from [default: 0.0.0.0:7400].
+    /// UDP address for incoming and outgoing connections [default: 0.0.0.0:7400].
     #[arg(long, env = "CODECO_LISTEN")]
     pub listen: Option<SocketAddr>,
-    /// TCP address of /healthz, /readyz and /metrics [default: 127.0.0.1:7401].
+    /// TCP address that serves /healthz, /readyz and /metrics [default: 127.0.0.1:7401].
     #[arg(long, env = "CODECO_HTTP")]
     pub http: Option<SocketAddr>,
-    /// TCP address of the API, always TLS; `none` for no API here [default: 127.0.0.1:7402].
+    /// TCP address that serves the API over TLS, or `none` to disable the API [default: 127.0.0.1:7402].
     #[arg(long, env = "CODECO_API")]
     pub api: Option<String>,
-    /// UDP addresses of hubs.
+    /// UDP addresses of the hubs.
     #[arg(long = "hub", env = "CODECO_HUBS", value_delimiter = ',', value_parser = parse_address)]
     #[serde(alias = "hub", deserialize_with = "addresses")]
     pub hubs: Vec<SocketAddr>,
-    /// UDP addresses of other agents of this cluster, for the time when no hub can be reached.
+    /// UDP addresses of other agents in this cluster, used when no hub is reachable.
     #[arg(long = "peer", env = "CODECO_PEERS", value_delimiter = ',', value_parser = parse_address)]
     #[serde(alias = "peer", deserialize_with = "addresses")]
     pub peers: Vec<SocketAddr>,
-    /// UDP addresses of hubs or leads that relay for members which this one cannot dial; asked before the hubs it has and
-    /// before its lead.
+    /// UDP addresses of hubs or leads that relay traffic to members this agent cannot connect to directly.
+    /// They are tried before the agent's own hubs and lead.
     #[arg(long = "relay", env = "CODECO_RELAYS", value_delimiter = ',', value_parser = parse_address)]
     #[serde(alias = "relay", deserialize_with = "addresses")]
     pub relays: Vec<SocketAddr>,
-    /// Members of other clusters cannot dial this agent, as behind a NAT: they reach it over connections it has made, or
-    /// through a relay.
+    /// Declare that members of other clusters cannot connect to this agent, for example behind a NAT. They
+    /// reach it over connections that it has opened, or through a relay.
     #[arg(long, env = "CODECO_DIAL_OUT_ONLY")]
     pub dial_out_only: bool,
-    /// Join token; needed once, until the agent has a certificate.
+    /// Join token. Needed only until the agent has obtained a certificate.
     #[arg(long, env = "CODECO_JOIN", hide_env_values = true)]
     #[serde(skip_serializing)]
     pub join: Option<String>,
-    /// What starts replicas [default: process].
+    /// Runtime that runs the replicas [default: process].
     #[arg(long, env = "CODECO_RUNTIME")]
     pub runtime: Option<RuntimeKind>,
-    /// Kubernetes cluster of the runtime `kubernetes`: a kubeconfig file, or that of the agent's own pod
+    /// Kubeconfig file for the `kubernetes` runtime, or in-cluster to use the credentials of the agent's pod
     /// [default: in-cluster].
     #[arg(long, env = "CODECO_KUBECONFIG", value_name = "FILE")]
     pub kubeconfig: Option<String>,
-    /// Socket of the node's container runtime, such as /run/containerd/containerd.sock. Through it a guard ends pods that may
-    /// run once only when this node is cut off [default: none; the runtime `kubernetes` takes no such replicas then].
+    /// Socket of the node's container runtime, such as /run/containerd/containerd.sock. When this node is
+    /// disconnected, the guard uses it to stop pods that must run at most once. Without it, the `kubernetes`
+    /// runtime does not accept such replicas [default: none].
     #[arg(long, env = "CODECO_CRI_SOCKET", value_name = "FILE")]
     pub cri_socket: Option<PathBuf>,
-    /// Processor offered to replicas, such as 4 or 500m [default: all of the machine's].
+    /// CPU available to replicas, such as 4 or 500m [default: all CPUs of the machine].
     #[arg(long, env = "CODECO_CPU")]
     #[serde(deserialize_with = "text_or_number")]
     pub cpu: Option<String>,
-    /// Memory offered to replicas, such as 8Gi [default: all of the machine's].
+    /// Memory available to replicas, such as 8Gi [default: all memory of the machine].
     #[arg(long, env = "CODECO_MEMORY")]
     #[serde(deserialize_with = "text_or_number")]
     pub memory: Option<String>,
-    /// Labels of this node, key=value.
+    /// Labels of this node, as key=value.
     #[arg(long = "label", env = "CODECO_LABELS", value_delimiter = ',')]
     #[serde(alias = "label")]
     pub labels: Vec<String>,
-    /// Sources of data at this node, name=what, such as camera-1=rtsp://10.0.0.9/1; `get nodes -l data-source/camera-1`
-    /// finds it.
+    /// Data sources available at this node, as name=value, such as camera-1=rtsp://10.0.0.9/1. Find such
+    /// nodes with `get nodes -l data-source/camera-1`.
     #[arg(long = "data-source", env = "CODECO_DATA_SOURCES", value_delimiter = ',')]
     #[serde(alias = "data-source")]
     pub data_sources: Vec<String>,
-    /// Labels of the cluster, key=value; used where this node leads.
+    /// Labels of the cluster, as key=value. Used while this node is the lead.
     #[arg(long = "cluster-label", env = "CODECO_CLUSTER_LABELS", value_delimiter = ',')]
     #[serde(alias = "cluster-label")]
     pub cluster_labels: Vec<String>,
-    /// Power of this node when idle and at full load, in watts, such as 60,180.
+    /// Power draw of this node when idle and at full load, in watts, such as 60,180.
     #[arg(long, env = "CODECO_POWER_WATTS")]
     pub power_watts: Option<String>,
-    /// Address of Kepler's metrics on this node, such as http://10.0.0.7:28282/metrics [default: the processor's energy
-    /// registers are read, and where that is not possible energy follows from --power-watts].
+    /// URL of Kepler's metrics on this node, such as http://10.0.0.7:28282/metrics [default: read the CPU's
+    /// RAPL energy counters or, if that fails, estimate energy from --power-watts].
     #[arg(long, env = "CODECO_KEPLER", value_name = "URL")]
     pub kepler: Option<String>,
-    /// Folder of the processor's energy registers; `none` leaves them alone [default: /sys/class/powercap].
+    /// Directory of the CPU's RAPL energy counters, or `none` to disable them [default: /sys/class/powercap].
     #[arg(long, env = "CODECO_RAPL", value_name = "FOLDER")]
     pub rapl: Option<PathBuf>,
-    /// Time between two readings of energy, in milliseconds [default: 30000].
+    /// Interval between energy readings, in milliseconds [default: 30000].
     #[arg(long, env = "CODECO_ENERGY_MS")]
     pub energy_ms: Option<u64>,
-    /// Level of security this node declares: None, Low, Medium, Good or High [default: none declared].
+    /// Security level of this node: None, Low, Medium, Good or High [default: not declared].
     #[arg(long, env = "CODECO_SECURITY")]
     pub security: Option<String>,
-    /// Level of compliance this node declares: None, Low, Medium, Good or High [default: none declared].
+    /// Compliance level of this node: None, Low, Medium, Good or High [default: not declared].
     #[arg(long, env = "CODECO_COMPLIANCE")]
     pub compliance: Option<String>,
-    /// Level of portability this node declares: None, Low, Medium, Good or High [default: none declared].
+    /// Portability level of this node: None, Low, Medium, Good or High [default: not declared].
     #[arg(long, env = "CODECO_PORTABILITY")]
     pub portability: Option<String>,
-    /// Price of one core of this node for one hour, in any unit of money that is the same for the whole fleet, such as
-    /// 0.05 [default: unknown].
+    /// Price of one CPU core per hour on this node, such as 0.05. Use the same currency across the fleet
+    /// [default: unknown].
     #[arg(long, env = "CODECO_COST")]
     #[serde(deserialize_with = "text_or_number")]
     pub cost: Option<String>,
-    /// Capacity of this node's link to its cluster's fabric in bit/s, both directions together, such as 1G [default:
-    /// unknown: it carries no ASSURED channel].
+    /// Capacity of this node's link to its cluster's network in bit/s, both directions combined, such as 1G.
+    /// A link of unknown capacity carries no ASSURED channels [default: unknown].
     #[arg(long, env = "CODECO_LINK")]
     #[serde(deserialize_with = "text_or_number")]
     pub link: Option<String>,
-    /// Capacity of the cluster's uplink in bit/s, both directions together, such as 100M; used where this node leads
-    /// [default: unknown: it carries no ASSURED channel].
+    /// Capacity of the cluster's uplink in bit/s, both directions combined, such as 100M. Used while this
+    /// node is the lead. An uplink of unknown capacity carries no ASSURED channels [default: unknown].
     #[arg(long, env = "CODECO_UPLINK")]
     #[serde(deserialize_with = "text_or_number")]
     pub uplink: Option<String>,
-    /// Length of a node lease, in milliseconds: the shorter of a node's and its lead's counts [default: 2000].
+    /// Duration of a node lease, in milliseconds. If a node and its lead differ, the shorter value applies
+    /// [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS")]
     pub lease_ms: Option<u64>,
-    /// Of the replicas that lost nodes leave behind, at most so many are placed anew in any second; used where this node
-    /// leads [default: 1000].
+    /// Maximum number of replicas from lost nodes to reschedule per second. Used while this node is the lead
+    /// [default: 1000].
     #[arg(long, env = "CODECO_MOVES_PER_SECOND")]
     pub moves_per_second: Option<u64>,
-    /// Of its own accord a cluster moves at most so many replicas to better places in an hour, each without being missed; used
-    /// where this node leads; 0 leaves it all to `codeco rebalance` [default: 8].
+    /// Maximum number of replicas per hour that the cluster moves automatically, without downtime, to improve
+    /// placement. With 0, only `codeco rebalance` makes such moves. Used while this node is the lead
+    /// [default: 8].
     #[arg(long, env = "CODECO_MOVES_PER_HOUR")]
     pub moves_per_hour: Option<u32>,
-    /// Time between two looks at whether any place has become a bad one, in milliseconds [default: 60000].
+    /// Interval between checks for poorly placed replicas, in milliseconds [default: 60000].
     #[arg(long, env = "CODECO_REBALANCE_MS")]
     pub rebalance_ms: Option<u64>,
-    /// Stop all replicas when the agent is stopped in order, instead of leaving them to the guard.
+    /// Stop all replicas when the agent shuts down gracefully, instead of leaving them running under the
+    /// guard.
     #[arg(long, env = "CODECO_STOP_WORKLOADS_ON_EXIT")]
     pub stop_workloads_on_exit: bool,
-    /// How members observe each other: `lan` notices a loss fast, `metered` sends few bytes; the same on all members of
-    /// a cluster [default: lan].
+    /// Failure detection profile: `lan` detects failures quickly, `metered` uses little bandwidth. Must be
+    /// the same on all members of a cluster [default: lan].
     #[arg(long, env = "CODECO_PROFILE")]
     pub profile: Option<MembershipProfile>,
-    /// How far learning may go: `off` measures and forecasts nothing; `shadow` never lets a forecast count [default: on].
+    /// Load forecasting mode: `off` disables measuring and forecasting, and `shadow` makes forecasts without
+    /// using them [default: on].
     #[arg(long, env = "CODECO_LEARNING")]
     pub learning: Option<Learning>,
-    /// Length of a step of load, in milliseconds, a multiple of 60; the same on all members [default: 300000].
+    /// Length of one step of the load history, in milliseconds. Must be a multiple of 60 and the same on all
+    /// members [default: 300000].
     #[arg(long, env = "CODECO_LOAD_STEP_MS")]
     pub load_step_ms: Option<u32>,
-    /// Folder with a file called like this node, whose lines are its load step by step: shares of processor and memory, such
-    /// as `0.25 0.5`. For nodes that are only played [default: the machine's load is measured].
+    /// Directory of load traces to replay, for simulated nodes. The file named after this node has one line
+    /// per step with its CPU and memory utilization, such as `0.25 0.5` [default: measure the machine's
+    /// load].
     #[arg(long, env = "CODECO_LOAD_REPLAY")]
     pub load_replay: Option<PathBuf>,
-    /// `--log`, as the file has it.
+    /// The value of `--log` in the configuration file.
     #[arg(skip)]
     pub log: Option<String>,
-    /// `--log-format`, as the file has it.
+    /// The value of `--log-format` in the configuration file.
     #[arg(skip)]
     pub log_format: Option<LogFormat>,
-    /// Allow faults to be injected.
+    /// Allow fault injection.
     #[arg(long, env = "CODECO_FAULTS")]
     pub faults: bool,
-    /// Seconds by which the wall clock goes wrong, for drills; only together with --faults.
+    /// Offset of the wall clock in seconds, for testing. Requires --faults.
     #[arg(long, env = "CODECO_WALL_CLOCK_OFF_BY", allow_negative_numbers = true, hide = true)]
     pub wall_clock_off_by: Option<i64>,
 }
 
-/// What the agent runs with.
+/// The validated configuration of the agent.
 #[derive(Debug, Clone)]
 pub struct AgentConfig {
-    /// Folder for everything the agent keeps.
+    /// Folder for the agent's persistent state.
     pub state: PathBuf,
     /// Name of this node.
     pub name: NodeName,
@@ -216,68 +223,69 @@ pub struct AgentConfig {
     pub listen: SocketAddr,
     /// TCP address of health and metrics.
     pub http: SocketAddr,
-    /// TCP address of the API; `None` is no API.
+    /// TCP address of the API; `None` disables it.
     pub api: Option<SocketAddr>,
-    /// Hubs.
+    /// UDP addresses of the hubs.
     pub hubs: Vec<SocketAddr>,
-    /// Other agents.
+    /// UDP addresses of other agents in this cluster.
     pub peers: Vec<SocketAddr>,
-    /// Relays to ask first.
+    /// Relays to try first.
     pub relays: Vec<SocketAddr>,
-    /// Whether members of other clusters cannot dial it.
+    /// True if members of other clusters cannot connect to this agent.
     pub dial_out_only: bool,
     /// Join token.
     pub join: Option<JoinToken>,
-    /// What starts replicas.
+    /// Runtime that runs the replicas.
     pub runtime: RuntimeKind,
-    /// Kubernetes cluster of the runtime `kubernetes`.
+    /// Kubeconfig of the `kubernetes` runtime.
     pub kubeconfig: String,
-    /// Socket of the node's container runtime, for its guard.
+    /// Socket of the node's container runtime, used by the guard.
     pub cri_socket: Option<PathBuf>,
-    /// What is offered to replicas.
+    /// Resources available to replicas.
     pub capacity: Resources,
     /// Labels of the node.
     pub labels: Vec<(String, String)>,
-    /// Sources of data at this node.
+    /// Data sources at this node.
     pub data_sources: Vec<(String, String)>,
     /// Labels of the cluster.
     pub cluster_labels: Vec<(String, String)>,
     /// Power when idle and at full load.
     pub power: Option<(MilliWatts, MilliWatts)>,
-    /// How energy is read.
+    /// Configuration of energy measurement.
     pub energy: EnergyConfig,
-    /// What the node declares about itself.
+    /// Properties that the node declares.
     pub traits: NodeTraits,
     /// Capacity of the cluster's uplink.
     pub uplink: Option<BitsPerSecond>,
-    /// How leases are counted.
+    /// Lease timing.
     pub lease: LeaseConfig,
-    /// Most replicas of lost nodes placed anew in a second.
+    /// Maximum number of replicas from lost nodes to reschedule per second.
     pub moves_per_second: u64,
-    /// Most replicas that go to better places in an hour, without anybody asking for it.
+    /// Maximum number of automatic rebalancing moves per hour.
     pub moves_per_hour: u32,
-    /// Time between two looks for them.
+    /// Interval between rebalancing checks.
     pub rebalance_every: Micros,
-    /// Whether to stop replicas with the agent.
+    /// True if replicas are stopped when the agent stops.
     pub stop_workloads_on_exit: bool,
-    /// How members observe each other.
+    /// Failure detection settings.
     pub membership: RingConfig,
-    /// How far learning may go.
+    /// Load forecasting mode.
     pub learning: Learning,
-    /// Length of a step of load, in milliseconds.
+    /// Length of one step of the load history, in milliseconds.
     pub load_step_ms: u32,
-    /// File of this node's load, where it is replayed.
+    /// Load trace to replay instead of measuring.
     pub load_replay: Option<PathBuf>,
-    /// Whether faults may be injected.
+    /// True if fault injection is allowed.
     pub faults: bool,
-    /// Seconds by which the wall clock goes wrong.
+    /// Offset of the wall clock in seconds, for testing.
     pub wall_clock_off_by: i64,
-    /// Values that are most likely slips. They keep no node from starting, because released versions took them.
+    /// Warnings about values that are probably mistakes. They are not errors, because released versions
+    /// accepted them.
     pub warnings: Vec<String>,
 }
 
 impl AgentOptions {
-    /// Reads the file and puts the layers together.
+    /// Reads the configuration file and merges it with flags and environment variables.
     ///
     /// # Errors
     /// [`ConfigError`].
@@ -292,10 +300,10 @@ impl AgentOptions {
         Ok(merged)
     }
 
-    /// Checks every value and fills in the defaults.
+    /// Validates every value and fills in the defaults.
     ///
     /// # Errors
-    /// [`ConfigError`] names the option, what was found, and what was expected.
+    /// [`ConfigError`] with the option's name, the value found and the expected form.
     pub fn resolve(&self) -> Result<AgentConfig, ConfigError> {
         let hostname = || rustix::system::uname().nodename().to_string_lossy().to_lowercase();
         let name_text = self.name.clone().unwrap_or_else(hostname);
@@ -382,7 +390,7 @@ impl AgentOptions {
             portability: self.portability.as_deref().map(|text| level("portability", text)).transpose()?,
             cost: self.cost.as_deref().map(cost).transpose()?,
             link: self.link.as_deref().map(|text| bandwidth("link", text)).transpose()?,
-            // Found out when the runtime starts.
+            // Determined when the runtime starts.
             unfenced: false,
         })
     }
@@ -407,7 +415,7 @@ fn value(field: &'static str, found: &str, expected: &str) -> ConfigError {
     ConfigError::Value { field, found: format!("{found:?}"), expected: expected.to_owned() }
 }
 
-/// Most relays that are named.
+/// Maximum number of configured relays.
 const RELAYS_MAX: usize = 16;
 
 fn relays(found: &[SocketAddr]) -> Result<Vec<SocketAddr>, ConfigError> {
@@ -447,7 +455,7 @@ fn parse_join(text: &str) -> Result<JoinToken, ConfigError> {
     })
 }
 
-/// In a file too, one text may hold several, as a flag's does.
+/// Parses labels. An entry from the file may hold several comma-separated labels, as a flag may.
 fn labels(field: &'static str, texts: &[String]) -> Result<Vec<(String, String)>, ConfigError> {
     let mut all = Vec::new();
     for text in texts {
@@ -466,7 +474,7 @@ fn pair(field: &'static str, text: &str) -> Result<(String, String), ConfigError
     }
 }
 
-/// Names are such as keys of labels, and there are only so many.
+/// Parses data sources. Their number is limited, and their names follow the syntax of label keys.
 fn data_sources(texts: &[String]) -> Result<Vec<(String, String)>, ConfigError> {
     if texts.len() > HOST_ITEMS_MAX {
         return Err(value("data-source", &texts.len().to_string(), "at most 64 of them"));
@@ -490,7 +498,7 @@ fn bandwidth(field: &'static str, text: &str) -> Result<BitsPerSecond, ConfigErr
     BitsPerSecond::parse_quantity(text).map_err(|e| value(field, &e.found, "bit/s such as 100M or 1G"))
 }
 
-/// In thousandths, exactly: a price is no measurement.
+/// Parses a price into thousandths, exactly and without floating point.
 fn cost(text: &str) -> Result<u64, ConfigError> {
     let (whole, part) = text.split_once('.').unwrap_or((text, ""));
     let digits = |text: &str| text.chars().all(|c| c.is_ascii_digit());
@@ -509,7 +517,7 @@ fn power(text: &str) -> Result<(MilliWatts, MilliWatts), ConfigError> {
         .ok_or_else(|| value("power-watts", text, "two whole numbers, idle and full, such as 60,180"))
 }
 
-/// Cores and memory of this machine.
+/// Returns the CPU and memory of this machine.
 fn host_size() -> (MilliCpu, Bytes) {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get);
     let info = rustix::system::sysinfo();
@@ -518,7 +526,7 @@ fn host_size() -> (MilliCpu, Bytes) {
     (MilliCpu(u64::try_from(cores).unwrap_or(1) * 1_000), Bytes(memory))
 }
 
-/// How long the agent tries to join before it gives up.
+/// Total time for which the agent retries joining.
 pub(super) const JOIN_DEADLINE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

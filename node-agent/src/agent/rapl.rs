@@ -1,4 +1,4 @@
-//! The energy registers of this machine's processors, as the kernel shows them (powercap; Intel and AMD).
+//! Reads the CPU's RAPL energy counters through the kernel's powercap interface (Intel and AMD).
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use codeco_actors::energy::{Kind, Zone};
 use codeco_protocol::units::MicroJoules;
 
-/// Where the kernel has them.
+/// Default location of the powercap interface.
 pub(super) const FOLDER: &str = "/sys/class/powercap";
-/// Most zones looked at.
+/// Maximum number of zones scanned.
 const ZONES_MAX: usize = 256;
 
-/// The registers that contain no other.
+/// The counters to read, chosen so that no energy is counted twice.
 #[derive(Debug)]
 pub(super) struct Registers(Vec<Register>);
 
@@ -23,13 +23,13 @@ struct Register {
 }
 
 impl Registers {
-    /// Those below `folder`; an error says why there are none, or that they may not be read.
+    /// Opens the counters below `folder`. Fails if there are none or they are not readable.
     pub(super) fn open(folder: &Path) -> Result<Self, String> {
         let entries = std::fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
         let mut found = Vec::new();
         for entry in entries.take(ZONES_MAX).filter_map(Result::ok) {
             let zone = entry.file_name().to_string_lossy().into_owned();
-            // The same registers are shown a second time as intel-rapl-mmio.
+            // The same counters appear a second time as intel-rapl-mmio.
             if !zone.starts_with("intel-rapl:") {
                 continue;
             }
@@ -42,7 +42,7 @@ impl Registers {
             found.push((part, register));
         }
         let whole = found.iter().any(|(part, _)| part == "psys");
-        // `core` and `uncore` are parts of `package`, and that is a part of `psys`.
+        // `core` and `uncore` are included in `package`, which is included in `psys`.
         let counts =
             |part: &str| if whole { part == "psys" } else { part.starts_with("package") || part == "dram" };
         let mut registers: Vec<Register> =
@@ -73,7 +73,8 @@ impl Registers {
     }
 }
 
-/// Largest value of a register before it begins again, where the kernel tells it. The zone's name may come from elsewhere.
+/// Returns the value at which a zone's counter wraps, if the kernel reports it. `zone` is validated because
+/// it may come from outside.
 pub(super) fn largest(folder: &Path, zone: &str) -> Option<MicroJoules> {
     let fine = zone.starts_with("intel-rapl:")
         && zone.chars().all(|c| c.is_ascii_alphanumeric() || "-:".contains(c));

@@ -1,7 +1,8 @@
-//! Better places for what runs in this node's cluster, while it leads: when somebody asks, when nodes are drained, and now and
-//! then of its own accord.
+//! Rebalances this node's cluster while the node is the lead: on request, when nodes are drained, and
+//! periodically.
 //!
-//! The lead tells what runs where; the search runs beside it, on a thread of its own, and never holds up a decision.
+//! The lead provides a survey of the running replicas. The search runs on a separate thread, so it never
+//! delays the lead's decisions.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,40 +24,41 @@ use tokio::sync::{Mutex, watch};
 
 use super::watch::Seat;
 
-/// How long the search takes: whoever asks waits for it.
+/// Time budget of a search. The requester waits this long.
 const SEARCH: Duration = Duration::from_millis(500);
-/// The same survey makes the same plan.
+/// Fixed seed, so that the same survey yields the same plan.
 const SEED: u64 = 1;
-/// How long what runs on a drained node waits for a plan. One takes a tenth of that.
+/// Maximum time that replicas on a drained node wait for a plan. Planning takes about a tenth of this.
 pub(super) const PLAN_WITHIN: Micros = Micros::from_secs(1);
-/// Between two looks at whether anything is due.
+/// Minimum and maximum interval between checks for due work.
 const PACE: Pace = Pace { least: Duration::from_millis(50), most: Duration::from_secs(5) };
 const NO_LEAD: &str = "this node does not lead its cluster";
 
-/// What a lead needs a plan for.
+/// The reason why the lead needs a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Need {
     /// Nodes are drained.
     Drain,
-    /// Replicas fit nowhere.
+    /// Some replicas do not fit on any node.
     Room,
-    /// There may be better places.
+    /// A periodic check for better placements is due.
     Better,
 }
 
-/// Makes one plan at a time.
+/// Computes and starts rebalancing plans, one at a time.
 pub(super) struct Rebalancer {
     member: Arc<Member>,
     cluster: ClusterName,
     elector: ChildRef<CoreMessage<Elector>>,
     seat: Arc<Seat>,
-    /// What a lead begins with.
+    /// Initial state of automatic rebalancing, restored whenever this node is not the lead.
     fresh: Initiative,
     alone: Mutex<Initiative>,
 }
 
 impl Rebalancer {
-    /// That of a node which, where it leads, moves so many replicas in an hour of its own accord, and looks every `period`.
+    /// Creates a rebalancer that, while this node is the lead, checks every `period` and makes at most
+    /// `per_hour` automatic moves per hour.
     pub(super) fn new(
         member: &Arc<Member>,
         cluster: ClusterName,
@@ -69,7 +71,8 @@ impl Rebalancer {
         Self { member: Arc::clone(member), cluster, elector, seat, fresh, alone }
     }
 
-    /// The actor that sees to drained nodes as soon as `drained` changes, and looks for better places now and then.
+    /// Builds the actor that evacuates drained nodes as soon as `drained` changes, and periodically checks
+    /// for better placements.
     pub(super) fn child(
         self: &Arc<Self>,
         policy: Policy,
@@ -79,7 +82,7 @@ impl Rebalancer {
         following_child("rebalancer", policy, PACE, vec![drained], move || {
             let rebalancer = Arc::clone(&rebalancer);
             async move {
-                // Whoever leads next looks again, and so does this one.
+                // Not fatal: the next check retries, on this lead or its successor.
                 if let Err(why) = rebalancer.look().await {
                     tracing::info!(%why, "better places were not looked for");
                 }
@@ -118,7 +121,7 @@ impl Rebalancer {
         }
     }
 
-    /// Finds places for what runs on drained nodes. Without a plan each of them gets one of its own.
+    /// Plans the evacuation of drained nodes. If planning fails, their replicas are placed one by one.
     async fn evacuate(&self, survey: Survey) -> Result<(), String> {
         let steps = search(move || evacuate(&survey)).await.unwrap_or_else(|why| {
             tracing::warn!(%why, "no plan for drained nodes was made: their replicas are placed one by one");
@@ -128,7 +131,7 @@ impl Rebalancer {
         self.ask(move |lead, now| lead.evacuate(now, transfers)).await?.map_err(|e| e.to_string())
     }
 
-    /// Others move, so that there is room for what fits nowhere.
+    /// Moves or preempts other replicas to make room for replicas that fit nowhere.
     async fn make_room(&self, survey: Survey) -> Result<(), String> {
         let name = |waits: &Waiting| {
             let (namespace, app) = &survey.groups[waits.group].app;
@@ -180,7 +183,7 @@ impl Rebalancer {
         });
     }
 
-    /// Looks for at most `moves` moves, and begins them if `apply` says so.
+    /// Searches for at most `moves` moves, and starts them if `apply` is set.
     pub(super) async fn rebalance(&self, apply: bool, moves: u32) -> Result<RebalanceView, String> {
         let alone = tokio::time::timeout(2 * SEARCH, self.alone.lock()).await;
         let _alone = alone.map_err(|_| "other plans are being made")?;
@@ -204,7 +207,7 @@ impl Rebalancer {
         begun.map_err(|e| e.to_string())
     }
 
-    /// Asks the lead, if that is this node.
+    /// Runs `question` on the lead. Fails if this node is not the lead.
     async fn ask<T: Send + 'static>(
         &self,
         question: impl FnOnce(&mut Lead, BootTime) -> T + Send + 'static,
@@ -212,7 +215,7 @@ impl Rebalancer {
         self.command(|lead, now, _| question(lead, now)).await
     }
 
-    /// The same, with what the lead has to say to others.
+    /// Like `ask`, but the closure may also emit outputs.
     async fn command<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut Lead, BootTime, &mut Vec<LeadOutput>) -> T + Send + 'static,
@@ -251,7 +254,7 @@ impl Rebalancer {
     }
 }
 
-/// Runs a search where it is in nobody's way.
+/// Runs a search on a blocking thread.
 async fn search<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, String> {
@@ -259,7 +262,7 @@ async fn search<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     found.map_err(|e| e.to_string())
 }
 
-/// How much of the time for a search is over.
+/// Returns a closure that yields the elapsed fraction of the search budget.
 fn progress() -> impl FnMut() -> f64 {
     let start = Instant::now();
     move || start.elapsed().as_secs_f64() / SEARCH.as_secs_f64()

@@ -1,5 +1,5 @@
-//! How the agent keeps its certificate fresh, with a hub or without, and gives its cluster's nodes theirs where it is
-//! entitled to.
+//! Certificate renewal, with or without a hub. An agent that was granted an issuer also certifies the other
+//! nodes of its cluster.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -27,38 +27,38 @@ use super::options::AgentConfig;
 
 const ISSUER_FILE: &str = "issuer.pem";
 const TRUST_FILE: &str = "trust.bin";
-/// Others asked in one round at most; each may take the transport's deadline.
+/// Maximum number of members asked in one round. Each request may take the transport's full timeout.
 const ASKED_MAX: usize = 4;
 
-/// Why the agent cannot keep its certificate.
+/// An error in the state for certificate renewal.
 #[derive(Debug, thiserror::Error)]
 pub enum RenewalError {
-    /// A file.
+    /// A file could not be read or written.
     #[error(transparent)]
     File(#[from] FileError),
-    /// Its key.
+    /// The member's key is unusable.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// Its certificate.
+    /// The member's certificate is unusable.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// The authority's certificate.
+    /// The authority's certificate is unusable.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The list of authorities and revocations on disk.
+    /// The stored list of authorities and revocations is unusable.
     #[error("{path}: {source}; move it aside to start with the authority of this node's certificate alone", path = path.display())]
     Trust {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The underlying error.
         source: TrustStoreError,
     },
-    /// The key with which it certifies others.
+    /// The issuer key, with which this node certifies others, is unusable.
     #[error("{0}; move it aside: a hub grants another")]
     Issuer(#[from] LocalIssuerError),
 }
 
-/// Whom to ask for a fresh certificate.
+/// A member that can be asked for a new certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Source {
     address: SocketAddr,
@@ -75,7 +75,7 @@ struct State {
     clock_told: bool,
 }
 
-/// See the module.
+/// The certificate renewal state of this agent.
 pub(super) struct Renewals {
     folder: PathBuf,
     clock: TrustClock,
@@ -97,8 +97,9 @@ impl fmt::Debug for Renewals {
 }
 
 impl Renewals {
-    /// Reads what is kept. An issuer of its own renews an expired certificate before anybody sees it: a cluster that
-    /// was off for longer than certificates live starts again without a hub.
+    /// Loads the stored state. If the certificate has expired and this node has an issuer, it is renewed
+    /// before first use. A cluster that was off for longer than the certificate lifetime can thus start
+    /// without a hub.
     pub(super) fn open(
         config: &AgentConfig,
         clock: TrustClock,
@@ -108,7 +109,7 @@ impl Renewals {
         let trust_path = config.state.join(TRUST_FILE);
         let trust = Trust::of(&credentials)?;
         trust.load(&trust_path).map_err(|source| RenewalError::Trust { path: trust_path.clone(), source })?;
-        // What the authority has dated has been.
+        // The current time cannot be earlier than the certificate's start of validity.
         clock.raise_floor(credentials.validity().not_before);
         let issuer = LocalIssuer::load(&config.state.join(ISSUER_FILE))?.map(Arc::new);
         let bounds = BackoffBounds { first: Duration::from_secs(1), max: Duration::from_secs(60) };
@@ -168,7 +169,7 @@ impl Renewals {
         }
     }
 
-    /// To be called every second.
+    /// Renews the certificate and the issuer if they are due. Call once a second.
     pub(super) async fn tick(
         &self,
         member: &Arc<Member>,
@@ -203,7 +204,7 @@ impl Renewals {
         state.issuer.as_ref().is_none_or(|issuer| issuer.is_due(now) || !self.may_issue(issuer))
     }
 
-    /// Whether what it signs is believed: its authority is the one that issues.
+    /// Returns `true` if certificates from `issuer` are trusted, because it belongs to the active authority.
     fn may_issue(&self, issuer: &LocalIssuer) -> bool {
         codeco_transport::identity::KeyHash::of_certificate(issuer.ca()) == Ok(self.trust.active())
     }
@@ -229,7 +230,8 @@ impl Renewals {
         member.events.tell(Note { kind, reason, object_kind: "Node", object: member.name.clone(), message });
     }
 
-    /// Asks whoever may give a certificate, the nearest to the authority first.
+    /// Requests a new certificate: first from hubs, then from the local issuer, then from other issuers in
+    /// the cluster.
     async fn renew(
         &self,
         member: &Arc<Member>,
@@ -249,7 +251,7 @@ impl Renewals {
         let mut said = Vec::new();
         for source in self.hubs_first(member) {
             match member.commons.transport.renew_at(source.address, source.expected, &request).await {
-                // The hub may not yet have heard who leads here.
+                // The hub may not know yet that this node is the lead.
                 Ok(grant) if !due && grant.made_issuer.is_none() => {
                     self.wait();
                     return Ok(());
@@ -261,7 +263,7 @@ impl Renewals {
         if let Some(grant) = self.by_own_issuer().filter(|grant| self.is_active(grant)) {
             return self.take(member, present, &grant, None, "this node's own issuer");
         }
-        // All at once: those that do not answer must not keep it from those that do.
+        // Ask concurrently, so that unresponsive members do not delay the others.
         let transport = &member.commons.transport;
         let ask = |source: Source| transport.renew_at(source.address, source.expected, &request).boxed();
         let mut asked: FuturesUnordered<_> = self.others(member, lead).into_iter().map(ask).collect();
@@ -292,7 +294,7 @@ impl Renewals {
         codeco_transport::identity::KeyHash::of_certificate(&grant.ca) == Ok(self.trust.active())
     }
 
-    /// Hubs that are connected.
+    /// Returns the connected hubs.
     fn hubs_first(&self, member: &Member) -> Vec<Source> {
         let links = member.commons.links();
         let hubs = links.values().filter(|linked| linked.connection.identity().is_hub());
@@ -303,8 +305,9 @@ impl Renewals {
         hubs.map(source).take(ASKED_MAX).collect()
     }
 
-    /// Members of the cluster that certify its nodes, as far as connected; then the lead; then, for one whose
-    /// certificate has expired and who is connected to nobody, whoever was known before.
+    /// Returns the other sources: the cluster's known issuers and its lead. A node without any connection,
+    /// for example because its certificate has expired, also tries the configured hubs and the remembered
+    /// peers.
     fn others(&self, member: &Member, lead: Option<MemberId>) -> Vec<Source> {
         let Some(cluster) = self.cluster.clone() else { return Vec::new() };
         let node = Expected::NodeOf(cluster);
@@ -332,7 +335,7 @@ impl Renewals {
         sources.take(2 * ASKED_MAX).collect()
     }
 
-    /// Takes a fresh certificate into use. Nothing that runs notices.
+    /// Saves and activates a new certificate. Running replicas and connections are not affected.
     fn take(
         &self,
         member: &Member,
@@ -342,7 +345,8 @@ impl Renewals {
         from: &str,
     ) -> Result<(), String> {
         if let Some(signed) = &grant.trust {
-            // An authority that has just begun to issue is trusted first.
+            // Update the trust list first: the certificate may come from an authority that has just become
+            // active.
             self.trust.adopt(signed).map_err(|e| e.to_string())?;
         }
         let fresh = grant.credentials(&self.key).map_err(|e| e.to_string())?;
@@ -386,7 +390,7 @@ impl Renewals {
 
 #[async_trait]
 impl RenewHandler for Renewals {
-    /// For the nodes of its own cluster alone, and only where it was made an issuer.
+    /// Certifies a node of this cluster, if this node has been granted an issuer.
     async fn renew(&self, asker: Asker, request: RenewRequest) -> Result<RenewGrant, String> {
         let issuer = self.state().issuer.clone().filter(|issuer| self.may_issue(issuer));
         let issuer = issuer.ok_or("this node certifies nobody: ask a hub or the lead of the cluster")?;

@@ -1,4 +1,4 @@
-//! Ledger and elector of this node: how they are restored, and what happens around them.
+//! Restores this node's ledger and elector from their journals, and carries out their outputs.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -35,7 +35,7 @@ use super::workloads::{Workloads, WorkloadsMessage, told_of};
 use crate::runtime::Room;
 use crate::scheduler::Hold;
 
-/// Restores the ledger: journal, then what the runtime runs, then the node's size.
+/// Restores the ledger from its journal, the node's capacity and the runtime's list of replicas.
 pub(super) fn restore_ledger(
     config: &AgentConfig,
     member: &Arc<Member>,
@@ -58,7 +58,7 @@ pub(super) fn restore_ledger(
         let mut ledger_config = ledger_config.clone();
         let capacity = capacity.clone();
         async move {
-            // Nonces of this life start elsewhere than those of any earlier one.
+            // Start the nonces of this life at a different value than those of earlier lives.
             ledger_config.first_nonce = boot_now().0 << 8;
             let opened = open(path).await?;
             let (ledger, outputs) = Ledger::recover(ledger_config, &opened.records, Incarnation::random());
@@ -72,7 +72,7 @@ pub(super) fn restore_ledger(
     })
 }
 
-/// The elector's journal, within the folder of state.
+/// File name of the elector's journal in the state folder.
 pub(super) const ELECTION_JOURNAL: &str = "election.journal";
 
 /// Restores the elector.
@@ -93,7 +93,7 @@ pub(super) fn restore_elector(
         let (path, lead_config) = (path.clone(), lead_config.clone());
         async move {
             let opened = open(path).await?;
-            // Nonces of this life start elsewhere than those of any earlier one.
+            // Start the nonces of this life at a different value than those of earlier lives.
             let mut elector_config = ElectorConfig::new(lead_config, boot_now().0 << 8, seed);
             elector_config.first_term = Term::number_at(wall_now());
             let (core, outputs) =
@@ -105,7 +105,8 @@ pub(super) fn restore_elector(
     })
 }
 
-/// Sets aside votes and applications that an earlier member has left in the folder. The ledger stays: it knows what to stop.
+/// Moves aside the election and home journals that an earlier member left in the folder. The ledger journal
+/// stays, because it lists the copies to stop.
 pub(super) fn set_journals_aside(folder: &std::path::Path) -> std::io::Result<()> {
     for name in [ELECTION_JOURNAL, "home.journal"].into_iter().filter(|name| folder.join(name).exists()) {
         std::fs::rename(folder.join(name), folder.join(format!("{name}.former")))?;
@@ -113,7 +114,8 @@ pub(super) fn set_journals_aside(folder: &std::path::Path) -> std::io::Result<()
     Ok(())
 }
 
-/// Writes the journal of a member that founds the electorate of its cluster; one of an earlier life is replaced.
+/// Writes the journal of a member that founds its cluster's electorate, replacing any journal from an earlier
+/// life.
 pub(super) fn found_electorate(folder: &std::path::Path, own: MemberId) -> Result<(), JournalError> {
     let voter = Voter { member: own, incarnation: Incarnation::random() };
     let mut opened = Journal::open(&folder.join(ELECTION_JOURNAL), WRITER)?;
@@ -132,7 +134,7 @@ async fn open<R: codeco_protocol::wire::WireMessage + Send + 'static>(
     Ok(opened)
 }
 
-/// Labels people gave, and those every node has.
+/// Returns the standard node labels, overridden and extended by the configured ones.
 fn node_labels(config: &AgentConfig) -> Vec<(String, String)> {
     let mut labels = vec![
         (codeco_protocol::demands::HOSTNAME_LABEL.to_owned(), config.name.to_string()),
@@ -146,7 +148,7 @@ fn node_labels(config: &AgentConfig) -> Vec<(String, String)> {
     labels
 }
 
-/// What happens around the ledger.
+/// Carries out the ledger's outputs and publishes its state.
 pub(super) struct LedgerEffects {
     pub(super) member: Arc<Member>,
     pub(super) workloads: Arc<Workloads>,
@@ -156,7 +158,7 @@ pub(super) struct LedgerEffects {
 
 impl LedgerEffects {
     fn pass(&self, message: WorkloadsMessage) {
-        // When the actor has failed, its supervisor restarts the ledger after it, which then orders anew.
+        // If the actor has failed, its supervisor also restarts the ledger, which then repeats its orders.
         let _ = self.actor.send(message);
     }
 }
@@ -181,8 +183,8 @@ impl Effects<Ledger> for LedgerEffects {
         }
         let reasons = self.member.readiness.reasons();
         self.member.update(|fact| {
-            // Round trips never rest, and are for the lead, which gets them with its requests for a lease; the place in
-            // the network is a fact of its own.
+            // Leave out round-trip times, which change constantly and reach the lead with lease requests. The
+            // network coordinate is published as a separate fact.
             fact.node = Some(NodeFacts { round_trips: Vec::new(), coordinate: None, ..ledger.facts() });
             fact.term = ledger.term();
             fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; "));
@@ -259,24 +261,24 @@ fn ledger_note(member: &Member, note: LedgerNote) -> Note {
     Note { kind, reason, object_kind: "Node", object: member.name.clone(), message }
 }
 
-/// What happens around the elector, and the lead it may be.
+/// Carries out the outputs of the elector and its lead, and publishes their state.
 pub(super) struct ElectorEffects {
     pub(super) member: Arc<Member>,
     pub(super) cluster: ClusterName,
     pub(super) name: NodeName,
     pub(super) labels: Vec<(String, String)>,
     pub(super) seat: Arc<Seat>,
-    /// When the brake that is engaged came, by both clocks.
+    /// Boot time and wall time at which the current brake engaged.
     pub(super) braked: Mutex<Option<(BootTime, WallTime)>>,
     pub(super) workloads: Arc<Workloads>,
     /// Changes while replicas on drained nodes wait for a plan.
     pub(super) drained: tokio::sync::watch::Sender<u64>,
-    /// What was published last, and when.
+    /// The last published summary and the time of its publication.
     pub(super) told: Mutex<Option<(BootTime, Gist)>>,
 }
 
-/// The rest, such as what is free, is read and published this often: it takes a look at everything of each node, and a
-/// lead gets some messages from each of them in a second.
+/// Interval for publishing values outside the summary, such as free resources. Computing them scans every
+/// node, and the lead receives several messages per node each second.
 const REST_EVERY: Micros = Micros::from_millis(250);
 
 impl Effects<Elector> for ElectorEffects {
@@ -303,7 +305,8 @@ impl Effects<Elector> for ElectorEffects {
             self.member.commons.touch();
         }
         match office {
-            // One whose lease has lapsed says nothing new: what it said last is known with its age.
+            // A lead whose lease has expired publishes nothing. Other members see its last facts together
+            // with their age.
             Some(lead) if elector.leads(now) => {
                 if lead.asks_for_plan(now) {
                     self.drained.send_replace(now.0);
@@ -334,7 +337,7 @@ impl Effects<Elector> for ElectorEffects {
 }
 
 impl ElectorEffects {
-    /// Pods of others are not to get what a replica was promised.
+    /// Holds the capacity reserved for a replica, so that foreign pods are not scheduled into it.
     fn hold_room(&self, decision: &Decision) {
         let (Some(office), Some(node), Some(token)) =
             (self.workloads.office.get(), &decision.chosen, decision.token)
@@ -345,7 +348,8 @@ impl ElectorEffects {
         office.hold(Hold { node: node.clone(), replica, token, resources });
     }
 
-    /// Nothing follows from what a lead does not know yet.
+    /// Updates the services that need network names. A lead that is not ready yet has incomplete knowledge
+    /// and counts as no lead.
     fn name_services(&self, lead: Option<&Lead>) {
         let Some(names) = self.workloads.names.get() else { return };
         let lead = lead.filter(|lead| lead.is_ready());
@@ -384,7 +388,7 @@ impl ElectorEffects {
         let known = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
         commons.publish_fact(&FactKey::Cluster, Fact::Cluster(Box::new(fact)));
         if !known {
-            // Nobody has a lead before he hears of it.
+            // Publish at once: members have no lead until they receive this fact.
             commons.tell_now();
         }
         let Some(fact) = electorate_fact(lead, elector, now) else { return };

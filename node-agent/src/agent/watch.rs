@@ -1,4 +1,4 @@
-//! The agent's eye on its cluster: who leads it, where its members are.
+//! Tracks the agent's cluster: its current lead and the addresses of its members.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -22,11 +22,11 @@ use futures::FutureExt as _;
 
 use super::options::AgentConfig;
 
-/// Addresses remembered at most.
+/// Maximum number of remembered peer addresses.
 const PEERS_MAX: usize = 1_024;
 const PEERS_FILE: &str = "peers.json";
 
-/// See the module.
+/// Reacts to membership changes and determines the cluster's lead.
 pub(super) struct AgentWatcher {
     member: Arc<Member>,
     cluster: ClusterName,
@@ -36,20 +36,20 @@ pub(super) struct AgentWatcher {
     known: Mutex<HighestTerm>,
 }
 
-/// The highest term heard of, and how much was known when it was looked for.
+/// The highest known term, cached with the version of the shared state in which it was found.
 #[derive(Debug, Default)]
 struct HighestTerm {
     term: Option<Term>,
     looked_at: Option<u64>,
 }
 
-/// What this process's elector is, for those who follow it.
+/// The state of this process's elector, shared with other actors.
 #[derive(Debug, Default)]
 pub(super) struct Seat(Mutex<(Option<Term>, Vec<MemberId>)>);
 
 impl Seat {
-    /// The term in which it is in office, and the members whose votes it may need, or that may need its own.
-    /// `true` if that is news.
+    /// Sets the term in which the elector is leading, and its peers: the members whose votes it may need, or
+    /// that may need its vote. Returns `true` if anything changed.
     pub(super) fn set(&self, office: Option<Term>, peers: Vec<MemberId>) -> bool {
         let mut seat = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let news = *seat != (office, peers.clone());
@@ -78,18 +78,18 @@ impl AgentWatcher {
         }
     }
 
-    /// What this process's elector is.
+    /// Returns the shared status of this process's elector.
     pub(super) fn seat(&self) -> Arc<Seat> {
         Arc::clone(&self.seat)
     }
 
-    /// Electorate of the cluster, in the words of its lead of the highest term.
+    /// Returns the cluster's electorate, as published by the lead with the highest term.
     fn electorate(&self) -> Option<(Term, Electorate)> {
         self.member.commons.with_views(|views| heard_electorate(views, &self.cluster))
     }
 }
 
-/// Peers named by the configuration, and those known when the agent last ran.
+/// Returns the configured peers and those saved by the agent's last run.
 pub(super) fn remembered_peers(config: &AgentConfig) -> Vec<SocketAddr> {
     let mut peers = config.peers.clone();
     if let Ok(text) = std::fs::read_to_string(config.state.join(PEERS_FILE))
@@ -101,14 +101,14 @@ pub(super) fn remembered_peers(config: &AgentConfig) -> Vec<SocketAddr> {
 }
 
 impl AgentWatcher {
-    /// The highest term under which somebody says that it leads this cluster.
+    /// Returns the highest term in which any member claims to lead this cluster.
     fn heard(&self) -> Option<Term> {
         self.member.commons.with_views(|views| heard_term(views, &self.cluster))
     }
 }
 
 impl Watcher for AgentWatcher {
-    /// Whoever says that it leads this cluster, under the highest term heard of.
+    /// Returns the member that claims to lead this cluster in the highest known term.
     fn lead(&self) -> Option<MemberId> {
         let (own, office) = (self.member.commons.own.id, self.seat.office());
         let number = self.member.commons.known_number();
@@ -170,7 +170,7 @@ impl Watcher for AgentWatcher {
     }
 
     fn peers_known(&self, peers: Vec<SocketAddr>) {
-        // Only a help for the next start: an error costs a little time then.
+        // The file only speeds up the next start, so errors are ignored.
         if let Ok(text) = serde_json::to_string(&peers) {
             let temporary = self.peers_file.with_extension("new");
             if std::fs::write(&temporary, text).is_ok() {
@@ -180,7 +180,8 @@ impl Watcher for AgentWatcher {
     }
 }
 
-/// Tells ledger and post who leads, whenever that changes, and the elector who votes, by the lead's word.
+/// Builds the actor that passes each change of lead to the ledger and the router, and the published
+/// electorate to the elector.
 pub(super) fn follow_lead(
     watcher: &Arc<AgentWatcher>,
     member: &Arc<Member>,

@@ -1,4 +1,4 @@
-//! The actor that has the runtime carry out what the ledger decides, and tells the ledger what became of it.
+//! The actor that carries out the ledger's decisions on the runtime, and reports the results to the ledger.
 
 mod events;
 mod hosts;
@@ -31,29 +31,30 @@ use wanted::{Gate, Wanted};
 use crate::runtime::{Names, ReplicaPhase, Room, Runtime, StartError, StopError};
 use crate::scheduler::Office;
 
-/// Time before a start that was refused for a passing reason, or a stop that was not proven, is tried again.
+/// Delay before retrying a start that failed temporarily, or a stop that was not confirmed.
 const RETRY: Duration = Duration::from_millis(500);
-/// How often a start that is refused is tried.
+/// Maximum number of attempts for a refused start.
 const START_TRIES: u32 = 20;
-/// Most such times in a row that a start waits for a runtime that does not answer, which is asked for as long as it takes.
+/// Maximum retry delay, as a multiple of `RETRY`. A start is retried indefinitely while the runtime is
+/// unavailable.
 const PATIENCE_MAX: u32 = 8;
-/// Starts under way at the same time.
+/// Maximum number of concurrent starts.
 const STARTS_MAX: usize = 16;
 
-/// What the actor takes.
+/// Messages of the workloads actor.
 #[derive(Debug)]
 pub(super) enum WorkloadsMessage {
-    /// Start it.
+    /// Start a copy.
     Start(Workload),
-    /// Stop it.
+    /// Stop a copy.
     Stop(ReplicaId, Token),
-    /// Replicas that need a lease may run until then.
+    /// Replicas that need a lease may run until this time.
     Lease(BootTime),
-    /// Fail, to see what happens.
+    /// Panic, for fault injection.
     Panic,
 }
 
-/// What is known of a run, for people.
+/// The status of a running copy, as shown to users.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) token: Token,
@@ -62,31 +63,31 @@ pub(super) struct Run {
     pub(super) message: Option<String>,
     pub(super) since: WallTime,
     trial: Trial,
-    /// It has channels to other services of its application.
+    /// True if the copy has channels to other services of its application.
     has_peers: bool,
 }
 
-/// What the parts around the runtime share.
+/// State shared by the actor and the tasks that use the runtime.
 pub(super) struct Workloads {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) member: Arc<Member>,
     pub(super) ledger: OnceLock<ChildRef<CoreMessage<Ledger>>>,
-    /// What the ledger is about to hear of runs.
+    /// Runtime inputs that are batched for the ledger.
     news: Gatherer<Ledger>,
     room: OnceLock<watch::Receiver<Room>>,
-    /// Where services are to have names in the network.
+    /// The services that need network names.
     pub(super) names: OnceLock<watch::Sender<Option<Names>>>,
-    /// What the lead of a Kubernetes cluster does there.
+    /// The scheduler that the lead runs in a Kubernetes cluster.
     pub(super) office: OnceLock<Office>,
     runs: Mutex<BTreeMap<ReplicaId, Run>>,
     wanted: Wanted,
-    /// Told when a trial begins other than by an event of the runtime.
+    /// Notified when a probation starts without a runtime event.
     on_trial: Notify,
-    /// Told when a run has peers.
+    /// Notified when a copy with peers starts.
     has_peers: Notify,
     hosts: tokio::sync::Mutex<hosts::Written>,
     starts: tokio::sync::Semaphore,
-    /// Stops under way. The ledger repeats its orders, and each is carried out once.
+    /// Stops in progress. The ledger repeats its orders, but each stop runs only once.
     stops: Mutex<BTreeSet<(ReplicaId, Token)>>,
 }
 
@@ -137,7 +138,7 @@ impl Workloads {
         change(run);
     }
 
-    /// Notes what a run's specification asks of this node beside its runtime.
+    /// Sets up the parts of a workload that the runtime does not handle: probation length and hosts file.
     async fn prepare(&self, workload: &Workload) {
         let (span, has_peers) =
             (workload.spec.min_ready(self.runtime.moment()), workload.spec.peers().next().is_some());
@@ -162,7 +163,7 @@ impl Workloads {
         if let Some(running) = ledger.running().await {
             let input = LedgerInput::Runtime { replica: replica.clone(), token, fact };
             if let Some(message) = self.news.add(input) {
-                // A ledger that fails now asks the runtime anew when it is restarted.
+                // If the ledger fails now, it queries the runtime again when it restarts.
                 let _ = running.send(message);
             }
         }
@@ -172,7 +173,7 @@ impl Workloads {
         let (replica, token) = (workload.replica.clone(), workload.token);
         let gate = self.wanted.gate_of(&replica, token)?;
         let _under_way = gate.lock().await;
-        // Never closed.
+        // The semaphore is never closed.
         let _permit = self.starts.acquire().await.ok()?;
         self.wanted.gate_of(&replica, token)?;
         if self.ended_before(&replica, token).await
@@ -211,8 +212,8 @@ impl Workloads {
         }
     }
 
-    /// Whether the runtime remembers a run under this token that the end of the lease has ended: it must be cleared
-    /// away before the same token may run again.
+    /// Returns `true` if the runtime still has a run with this token that was stopped by lease expiry. That
+    /// run must be removed before the token can run again.
     async fn ended_before(&self, replica: &ReplicaId, token: Token) -> bool {
         self.runtime.phase(replica, token).await.is_ok_and(|phase| phase == Some(ReplicaPhase::LeaseExpired))
     }
@@ -235,10 +236,10 @@ impl Workloads {
         self.member.events.tell(Note { kind, reason, object_kind: "Replica", object, message });
     }
 
-    /// Stops, and tells the ledger once that is proven; until then it is tried again and again.
+    /// Stops a copy, retrying until the stop is confirmed, and then reports it to the ledger.
     async fn stop(self: Arc<Self>, replica: ReplicaId, token: Token, starts: Option<Gate>) {
         if let Some(starts) = starts {
-            // One that is under way ends first.
+            // Wait for any start in progress.
             let _ended = starts.lock().await;
         }
         loop {
@@ -252,12 +253,12 @@ impl Workloads {
         }
         let fact = self.left(&replica, token).await.map_or(RuntimeFact::Stopped, RuntimeFact::Left);
         self.forget(&replica, token);
-        // Before it is told: a ledger that asks again later is answered again.
+        // Remove the entry before reporting, so that a repeated stop order gets its own answer.
         self.stops.lock().unwrap_or_else(PoisonError::into_inner).remove(&(replica.clone(), token));
         self.tell_ledger(&replica, token, fact).await;
     }
 
-    /// Whether nobody stops it already.
+    /// Registers a stop. Returns `false` if one is already in progress.
     fn begins_to_stop(&self, replica: &ReplicaId, token: Token) -> bool {
         self.stops.lock().unwrap_or_else(PoisonError::into_inner).insert((replica.clone(), token))
     }
@@ -267,7 +268,8 @@ impl Workloads {
         stops.contains(&(replica.clone(), token))
     }
 
-    /// What a run that has ended has left for the next copy. What is no reference is told to people and left out.
+    /// Returns the checkpoint that a stopped copy left for its successor. An invalid reference is reported as
+    /// an event and ignored.
     async fn left(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         self.runtime.left(replica, token).await.unwrap_or_else(|message| {
             self.tell_of(replica, EventType::Warning, "CheckpointRefused", message);
@@ -275,12 +277,12 @@ impl Workloads {
         })
     }
 
-    /// What the runtime says that the node has; `None` if it says nothing of that.
+    /// Returns the node's capacity as reported by the runtime, or `None` if the runtime does not report it.
     pub(super) fn room_now(&self) -> Option<Room> {
         self.room.get().map(|room| room.borrow().clone())
     }
 
-    /// Tells the ledger what the node has, and what others use of it, whenever that changes.
+    /// Forwards each change in the node's capacity, foreign usage and taints to the ledger.
     pub(super) fn follow_room(self: &Arc<Self>, mut room: watch::Receiver<Room>) {
         // Set once: there is one runtime.
         let _ = self.room.set(room.clone());
@@ -292,7 +294,7 @@ impl Workloads {
                     && let Some(running) = ledger.running().await
                 {
                     for input in inputs {
-                        // One that fails now looks by itself when it is restarted.
+                        // If the ledger fails now, it reads the current value when it restarts.
                         let _ = running.send(CoreMessage::Input(input));
                     }
                 }
@@ -301,16 +303,16 @@ impl Workloads {
     }
 }
 
-/// What a ledger is told of a start that was refused for as long as it was tried.
+/// Returns the fact to report to the ledger when all attempts to start a copy were refused.
 fn given_up(refusal: &StartError) -> RuntimeFact {
     match refusal {
-        // Nothing is wrong with it: it starts with the next lease.
+        // Not a failure: the copy starts with the next lease.
         StartError::NoLease { .. } => RuntimeFact::Fenced,
         _ => RuntimeFact::Failed,
     }
 }
 
-/// What a ledger is told of a node's room.
+/// Converts a node's capacity and taints to ledger inputs.
 pub(super) fn told_of(room: Room) -> [LedgerInput; 2] {
     let Room { capacity, foreign, taints } = room;
     [LedgerInput::Capacity { capacity, foreign }, LedgerInput::Taints(taints)]
@@ -349,7 +351,8 @@ impl Actor for WorkloadsActor {
             }
             WorkloadsMessage::Stop(replica, token) => {
                 let starts = self.shared.wanted.remove(&replica, token);
-                // Here, not in its task: the first order alone knows of the starts under way.
+                // Register here and not in the spawned task: only the first order holds the gate of the
+                // starts in progress.
                 if self.shared.begins_to_stop(&replica, token) {
                     tokio::spawn(Arc::clone(&self.shared).stop(replica, token, starts));
                 }
@@ -365,7 +368,7 @@ impl Actor for WorkloadsActor {
     }
 }
 
-/// The actor as a supervised child.
+/// Builds the actor as a supervised child.
 pub(super) fn workloads_child(
     shared: &Arc<Workloads>,
     policy: Policy,

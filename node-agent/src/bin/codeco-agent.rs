@@ -1,4 +1,4 @@
-//! The node agent as a program of its own.
+//! The standalone node agent binary.
 
 fn main() -> std::process::ExitCode {
     codeco_node_agent::program::main()

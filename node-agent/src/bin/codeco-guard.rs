@@ -1,4 +1,4 @@
-//! The guard and its shim as a program of their own; `codeco` holds both as hidden subcommands.
+//! The standalone binary for the guard and its shim. `codeco` has both as hidden subcommands.
 
 use std::ffi::OsString;
 use std::io::Write as _;

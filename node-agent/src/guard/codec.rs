@@ -1,23 +1,23 @@
-//! Frames between agent and guard: a length of four bytes, little endian, then one message in bincode.
+//! Framing between agent and guard: a four-byte little-endian length, followed by one bincode message.
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::{Decode, Encode};
 
-/// Largest message.
+/// Maximum size of a message, in bytes.
 pub(crate) const FRAME_LEN_MAX: usize = 1024 * 1024;
-/// Bytes in front of every message.
+/// Size of the length prefix, in bytes.
 pub(crate) const HEADER_LEN: usize = 4;
 
-/// Why a message cannot be sent or read.
+/// An error in encoding or decoding a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
-    /// Too large to be sent or announced as too large.
+    /// The message, or its announced length, exceeds the limit.
     #[error("a message of {found} bytes is beyond the limit of {FRAME_LEN_MAX}")]
     TooLarge {
-        /// Its size.
+        /// Size in bytes.
         found: usize,
     },
-    /// Not a message.
+    /// The bytes are not a valid message.
     #[error("a message cannot be decoded: {0}")]
     Malformed(String),
 }
@@ -26,7 +26,7 @@ fn config() -> Configuration<LittleEndian, Fixint, Limit<FRAME_LEN_MAX>> {
     bincode::config::standard().with_fixed_int_encoding().with_limit::<FRAME_LEN_MAX>()
 }
 
-/// A message with its length in front.
+/// Encodes a message with its length prefix.
 pub(crate) fn encode<T: Encode>(message: &T) -> Result<Vec<u8>, CodecError> {
     let mut frame = vec![0; HEADER_LEN];
     bincode::encode_into_std_write(message, &mut frame, config())
@@ -38,7 +38,7 @@ pub(crate) fn encode<T: Encode>(message: &T) -> Result<Vec<u8>, CodecError> {
     Ok(frame)
 }
 
-/// Takes the first message out of `buffer`, `None` if it is not complete yet.
+/// Removes and decodes the first message in `buffer`. Returns `None` if it is incomplete.
 pub(crate) fn decode<T: Decode<()>>(buffer: &mut Vec<u8>) -> Result<Option<T>, CodecError> {
     let Some(header) = buffer.first_chunk::<HEADER_LEN>() else { return Ok(None) };
     let len = usize::try_from(u32::from_le_bytes(*header)).unwrap_or(usize::MAX);

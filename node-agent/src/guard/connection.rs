@@ -1,4 +1,4 @@
-//! One agent's connection: never blocks, never grows beyond its bounds.
+//! The guard's connection to one agent: non-blocking, with bounded buffers.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -8,11 +8,11 @@ use bincode::{Decode, Encode};
 
 use super::codec::{CodecError, FRAME_LEN_MAX, HEADER_LEN, decode, encode};
 
-/// Answers waiting to be read by the agent at most; one that lets more pile up is cut off.
+/// Maximum bytes of unread responses. An agent that exceeds it is disconnected.
 const OUTPUT_LEN_MAX: usize = 8 * 1024 * 1024;
 const CHUNK_LEN: usize = 16 * 1024;
 
-/// Why a connection is over.
+/// The reason why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectionError {
     #[error("the agent closed it")]
@@ -38,12 +38,12 @@ impl Connection {
         Ok(Self { stream, input: Vec::new(), output: Vec::new() })
     }
 
-    /// Whether something waits to be written.
+    /// Returns `true` if output is waiting to be written.
     pub(super) fn wants_write(&self) -> bool {
         !self.output.is_empty()
     }
 
-    /// Reads what is there, at most one chunk.
+    /// Reads the available input, at most one chunk.
     pub(super) fn fill(&mut self) -> Result<(), ConnectionError> {
         debug_assert!(self.input.len() <= FRAME_LEN_MAX + HEADER_LEN, "complete frames are taken out before");
         let mut chunk = [0; CHUNK_LEN];
@@ -58,7 +58,7 @@ impl Connection {
         }
     }
 
-    /// The next complete message.
+    /// Returns the next complete message.
     pub(super) fn next<T: Decode<()>>(&mut self) -> Result<Option<T>, ConnectionError> {
         let message = decode(&mut self.input)?;
         if self.input.is_empty() {
@@ -67,7 +67,7 @@ impl Connection {
         Ok(message)
     }
 
-    /// Queues a message and writes what can be written.
+    /// Queues a message and writes as much as possible without blocking.
     pub(super) fn send<T: Encode>(&mut self, message: &T) -> Result<(), ConnectionError> {
         let frame = encode(message)?;
         if self.output.len() + frame.len() > OUTPUT_LEN_MAX {
@@ -77,7 +77,7 @@ impl Connection {
         self.flush()
     }
 
-    /// Writes what can be written.
+    /// Writes as much queued output as possible without blocking.
     pub(super) fn flush(&mut self) -> Result<(), ConnectionError> {
         let mut written = 0;
         while written < self.output.len() {

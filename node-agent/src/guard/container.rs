@@ -1,4 +1,4 @@
-//! One container as the guard sees it: an init, from its start to the proof that nothing is left.
+//! The guard's handle on one container: tracks its init process from the start until no process is left.
 
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -17,11 +17,11 @@ use super::{left, procfs};
 use crate::runtime::Exit;
 use crate::runtime::supervisor::{Signal, Slot};
 
-/// First and longest pause between two looks at an end that is not proven yet.
+/// Initial and maximum interval between checks that an exited container has no processes left.
 const LOOK_PAUSE_MIN: Micros = Micros::from_millis(1);
 const LOOK_PAUSE_MAX: Micros = Micros::from_millis(100);
 
-/// See the module.
+/// A container, supervised through its init process.
 #[derive(Debug)]
 pub(super) struct Container {
     init: Pid,
@@ -30,13 +30,14 @@ pub(super) struct Container {
     needs_lease: bool,
     started: bool,
     exited: bool,
-    /// Set once the init is reaped: when to look again, and how long to pause then.
+    /// Set once the init is reaped: the time of the next check, and the current check interval.
     draining: Option<(BootTime, Micros)>,
-    /// The init has died before its children, which are the guard's now unless a namespace has ended them.
+    /// True if the init died before its children. They are reparented to the guard, unless a PID namespace
+    /// has killed them.
     orphaned: bool,
-    /// The file that it writes for the next copy.
+    /// The checkpoint file that the container writes for the next copy.
     left: Option<PathBuf>,
-    /// Sets that aside: a slow disk keeps only the proof of this end waiting.
+    /// Thread that saves the checkpoint, so that a slow disk delays only the confirmation of this stop.
     keeping: Option<JoinHandle<()>>,
 }
 
@@ -44,7 +45,7 @@ impl Container {
     pub(super) fn new(spawned: Spawned) -> io::Result<Self> {
         let Spawned { init, line, left, needs_lease } = spawned;
         let process = pidfd_open(init, PidfdFlags::empty()).inspect_err(|_| {
-            // Unwatched it must not run. It is our child and not reaped, so the number is still its own.
+            // The init must not run unwatched. It is an unreaped child, so its pid cannot have been reused.
             let _ = process::kill_process(init, process::Signal::KILL);
             let _ = waitpid(Some(init), WaitOptions::empty());
         })?;
@@ -63,17 +64,17 @@ impl Container {
         })
     }
 
-    /// Its init, until that is reaped.
+    /// Returns the pid of the init until it is reaped.
     pub(super) fn init(&self) -> Option<Pid> {
         self.draining.is_none().then_some(self.init)
     }
 
-    /// Becomes readable when the init has ended; `None` after that.
+    /// Returns a descriptor that becomes readable when the init exits, or `None` once it is reaped.
     pub(super) fn end_fd(&self) -> Option<BorrowedFd<'_>> {
         self.draining.is_none().then(|| self.process.as_fd())
     }
 
-    /// Becomes readable when the init has something to report.
+    /// Returns a descriptor that becomes readable when the init sends a report.
     pub(super) fn report_fd(&self) -> Option<BorrowedFd<'_>> {
         self.line.fd()
     }
@@ -88,7 +89,8 @@ impl Container {
             Signal::Terminate => self.line.send(&Order::Terminate),
             Signal::Kill => self.line.hang_up(),
         }
-        // An init that has not reported may be waiting for a file, and reads no order. A stopped one must obey too.
+        // An init that has not reported yet may be blocked on a file and cannot read orders, so kill it
+        // directly. Otherwise send SIGCONT, so that a suspended init reads the order.
         let is_deaf = signal == Signal::Kill && !self.started;
         let _ = pidfd_send_signal(
             &self.process,
@@ -127,7 +129,7 @@ impl Container {
         }
     }
 
-    /// Takes note that the init has ended.
+    /// Reaps the init if it has exited.
     pub(super) fn reap(&mut self, now: BootTime, slot: &Slot, news: &mut Vec<News>) {
         let Some(init) = self.init() else { return };
         let exit = match waitpid(Some(init), WaitOptions::NOHANG) {
@@ -143,14 +145,15 @@ impl Container {
         self.keeping = self.left.take().and_then(left::keep_in_background);
     }
 
-    /// Looks whether nothing is left. Children of the guard other than `inits` are orphans, and are killed.
+    /// Returns `true` if no process of the container is left. Children of the guard other than `inits` are
+    /// orphans and are killed.
     pub(super) fn is_gone(&mut self, now: BootTime, inits: &[Pid]) -> bool {
         let Some((_, pause)) = self.draining.filter(|(at, _)| now >= *at) else { return false };
         if self.orphaned {
             let orphans = procfs::kill_descendants(inits);
             self.orphaned = !orphans.is_empty();
             for pid in orphans {
-                // One that is not dead yet, or not a child yet, is found by the next look.
+                // A process that is not dead yet, or not reparented yet, is found by the next check.
                 let _ = waitpid(Some(pid), WaitOptions::NOHANG);
             }
         }

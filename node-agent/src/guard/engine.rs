@@ -1,4 +1,5 @@
-//! What makes and ends containers under the orders of a guard's loop: processes of its own, or pods of a kubelet.
+//! The interface through which the guard's loop starts and stops containers: either its own processes or a
+//! kubelet's pods.
 
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
@@ -9,20 +10,20 @@ use super::sources::{Source, Sources};
 use crate::runtime::supervisor::{Signal, Slot, SpawnFailure};
 use crate::runtime::{Exit, RuntimeEvent};
 
-/// What became of a container, for the supervisor.
+/// A change in a container's state, for the supervisor.
 #[derive(Debug)]
 pub(super) enum News {
-    /// A pending start has made its main process.
+    /// A pending start has created the main process.
     Started(Slot, Option<u32>),
-    /// Its own program runs, and its probes pass.
+    /// The container's program is running, and its probes pass.
     Running(Slot),
-    /// A probe fails, for this reason.
+    /// A probe fails, with the reason.
     Unready(Slot, String),
-    /// Its program cannot be run, for this reason.
+    /// The program cannot be executed, with the reason.
     NotRunnable(Slot, String),
-    /// Its main process ended.
+    /// The main process has exited.
     Exited(Slot, Exit),
-    /// Nothing of it is left.
+    /// No process of the container is left.
     Gone(Slot),
 }
 
@@ -34,47 +35,48 @@ pub(super) enum Start {
     Pending,
 }
 
-/// What a former guard of the same folder was in charge of.
+/// State recovered from an earlier guard of the same folder.
 #[derive(Debug, Default)]
 pub(super) struct Heritage {
     /// End of the node's lease.
     pub(super) lease_until: BootTime,
-    /// What was allowed to run.
+    /// The workloads that were allowed to run.
     pub(super) workloads: Vec<Workload>,
 }
 
-/// See the module. None of its functions may wait: a lease may end at any moment.
+/// Starts and stops containers. No method may block, because a lease can expire at any moment.
 pub(super) trait Engine: Sized {
-    /// Gets ready. The folder's lock is held, so whatever a former guard has left is this one's.
+    /// Initializes the engine. The caller holds the folder's lock, so this guard owns everything an earlier
+    /// guard has left.
     fn open(options: &GuardOptions) -> Result<(Self, Heritage), OpenError>;
 
-    /// Makes a container.
+    /// Starts a container.
     fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Start, SpawnFailure>;
 
-    /// Signals everything that a container has started.
+    /// Signals all processes of a container.
     fn signal(&mut self, slot: &Slot, signal: Signal);
 
-    /// Takes note of what the agent is told.
+    /// Observes an event that is sent to the agent.
     fn observe(&mut self, event: &RuntimeEvent);
 
-    /// Takes note of a longer lease.
+    /// Records a lease extension.
     fn extend_lease(&mut self, until: BootTime);
 
-    /// Adds what it waits for.
+    /// Registers the descriptors that the engine waits on.
     fn add_to<'a>(&'a self, sources: &mut Sources<'a>);
 
-    /// Looks after something it has waited for.
+    /// Handles a source that has become ready.
     fn hear(&mut self, source: &Source, now: BootTime) -> Vec<News>;
 
-    /// When to call [`look`](Self::look) at the latest.
+    /// Returns the latest time at which [`look`](Self::look) must be called.
     fn deadline(&self) -> Option<BootTime>;
 
-    /// Does what is due.
+    /// Performs the work that is due.
     fn look(&mut self, now: BootTime) -> Vec<News>;
 
-    /// Whether it is needed although nothing runs.
+    /// Returns `true` if the guard must stay alive even though nothing is running.
     fn is_needed(&self) -> bool;
 
-    /// Whether the guard is to end as soon as nothing runs.
+    /// Returns `true` if the guard should exit as soon as nothing is running.
     fn is_leaving(&self) -> bool;
 }

@@ -1,4 +1,5 @@
-//! Runs a command as a container's program runs: in its namespaces, with its user, variables and working folder.
+//! Runs a command in the environment of a container's program: its namespaces, user, variables and working
+//! directory.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -17,7 +18,7 @@ use rustix::thread::move_into_link_name_space;
 
 use super::shim;
 
-/// The argument that makes a shim do this. The program's pid and the command follow.
+/// The shim argument that selects this mode. It is followed by the program's pid and the command.
 pub(crate) const ARGUMENT: &str = "--enter";
 
 /// Returns the command's exit code as a shell would.
@@ -41,7 +42,7 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
     let mut child =
         command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?;
     let waited = wait_for_an_end(&child, &container);
-    // The group is still the child's: it has not been reaped.
+    // The child has not been reaped, so its process group id cannot have been reused.
     let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
     let status = child.wait()?;
     waited?;
@@ -52,7 +53,7 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
         .unwrap_or(1))
 }
 
-/// Waits until the command ends, or the container, or the agent's side of standard input.
+/// Waits until the command or the container exits, or the agent closes standard input.
 fn wait_for_an_end(child: &Child, container: &impl std::os::fd::AsFd) -> io::Result<()> {
     let (own, stdin) = (pidfd_open(Pid::from_child(child), PidfdFlags::empty())?, io::stdin());
     let mut fds =
@@ -61,7 +62,8 @@ fn wait_for_an_end(child: &Child, container: &impl std::os::fd::AsFd) -> io::Res
     Ok(())
 }
 
-/// `process` is its folder in /proc. All of it is read first: the other mount namespace has another /proc.
+/// Adopts the environment of the process whose /proc folder is `process`. Reads everything before switching
+/// namespaces, because the other mount namespace has a different /proc.
 fn imitate(process: &Path, command: &mut Command) -> io::Result<()> {
     let environ = fs::read(process.join("environ"))?;
     let variables = environ.split(|byte| *byte == 0).filter_map(|entry| {

@@ -1,4 +1,4 @@
-//! What agent and guard make of arbitrary bytes on their socket: a door for `codeco-fuzz`, and for nobody else.
+//! Fuzzing entry points for the messages between agent and guard. Only `codeco-fuzz` uses them.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::ReplicaId;
@@ -10,10 +10,10 @@ use super::codec::{decode, encode};
 use super::messages::{Answer, FromGuard, Request, RequestBody, VERSION};
 use crate::runtime::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
-/// Reads a stream from an agent, and the same from a guard, until it ends or does not make sense.
+/// Decodes `bytes` as a stream from an agent and as a stream from a guard, until it ends or is malformed.
 ///
 /// # Panics
-/// A message that reads otherwise once it is written again.
+/// If a message changes when it is encoded and decoded again.
 pub fn guard_stream(bytes: &[u8]) {
     read::<Request>(bytes);
     read::<FromGuard>(bytes);
@@ -27,7 +27,7 @@ fn read<T: Decode<()> + Encode + PartialEq + std::fmt::Debug>(bytes: &[u8]) {
     }
 }
 
-/// Streams as agents and guards write them.
+/// Returns valid sample streams from an agent and from a guard.
 #[must_use]
 pub fn guard_samples(workload: &Workload) -> [Vec<u8>; 2] {
     let (replica, token): (ReplicaId, Token) = (workload.replica.clone(), workload.token);

@@ -1,10 +1,12 @@
-//! A container's init: the parent of its program, and of every orphan that this leaves.
+//! A container's init: the parent of its program and of all orphans that the program leaves.
 //!
-//! No process can leave its ancestors, whatever session, user and environment it takes. So an init without children proves
-//! that nothing of the container is left. It ends them all when the program ends, when the guard closes its socket or dies,
-//! and when the lease is over, also while the guard hangs.
+//! A process cannot escape its ancestors, even by changing its session, user or environment. An init without
+//! children therefore proves that nothing of the container is left. The init kills all descendants when the
+//! program exits, when the guard closes its socket or dies, and when the lease expires, even if the guard
+//! hangs.
 //!
-//! Standard input is the socket to the guard, standard output holds the [`Launch`] and the [`Setup`], standard error is the container's log.
+//! Standard input is the socket to the guard, standard output holds the [`Launch`] and the [`Setup`], and
+//! standard error is the container's log.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -30,49 +32,53 @@ use super::timer::Timer;
 use super::{decode, namespace, procfs, shim};
 use crate::runtime::{Exit, boot_now};
 
-/// The argument that makes a shim an init.
+/// The shim argument that selects init mode.
 pub(super) const ARGUMENT: &str = "--init";
-/// The guard's head start at the end of a lease: an extension that it has just taken may still be on its way here.
+/// Extra time after the lease expires, because an extension that the guard has just accepted may still be in
+/// transit.
 const LEASE_SLACK: Micros = Micros::from_millis(20);
-/// Pause between two looks for orphans that have ended.
+/// Interval for reaping exited orphans.
 const REAP_PAUSE: Micros = Micros::from_secs(2);
-/// Longest pause between two rounds of killing.
+/// Maximum pause between rounds of killing.
 const KILL_PAUSE_MAX: Duration = Duration::from_millis(200);
-/// `__WNOTHREAD` of wait(2): the children of probes are left to their threads.
+/// `__WNOTHREAD` of wait(2): leaves the children of probes to be reaped by their own threads.
 const OWN_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 
-/// The program to run. Inits of the next version read it too: the program may be replaced on disk under a living guard.
+/// The program to run. Inits of the next version must be able to decode this, because the binary may be
+/// upgraded while a guard is running.
 #[derive(Encode, Decode)]
 pub(super) struct Launch {
     /// Program and arguments.
     pub(super) command: Vec<String>,
     pub(super) environment: Vec<(String, String)>,
-    /// Path of the file that it writes for the next copy.
+    /// Path of the checkpoint file that the program writes for the next copy.
     pub(super) left: Option<Vec<u8>>,
-    /// End of the lease, if it needs one.
+    /// Expiry of the lease, if the container needs one.
     pub(super) lease: Option<BootTime>,
 }
 
-/// Guard → init. The order to kill is the end of the socket, which needs no room in a buffer.
+/// Message from guard to init. Closing the socket is the kill order, because that works even when the buffer
+/// is full.
 #[derive(Debug, Encode, Decode)]
 pub(super) enum Order {
     Lease(BootTime),
     Terminate,
 }
 
-/// Init → guard. Append only.
+/// Message from init to guard. New variants must be appended.
 #[derive(Debug, Encode, Decode)]
 pub(super) enum Report {
-    /// The program is ready, under this pid as the guard sees it.
+    /// The program is ready. Holds its pid in the guard's namespace.
     Running(Option<u32>),
     NotRunnable(String),
     Exited(Exit),
-    /// The program runs, and is ready when its probes say so. Like the next, only to a guard that has sent a [`Setup`].
+    /// The program is running, but not ready until its probes pass. This and `Unready` are sent only to a
+    /// guard that has sent a [`Setup`].
     Started(Option<u32>),
     Unready(String),
 }
 
-/// Runs one container. Success says that nothing of it is left.
+/// Runs one container. A successful exit proves that none of its processes is left.
 pub(super) fn run() -> ExitCode {
     match serve() {
         Ok(()) => ExitCode::SUCCESS,
@@ -84,10 +90,10 @@ pub(super) fn run() -> ExitCode {
 }
 
 fn serve() -> io::Result<()> {
-    // `killall codeco` goes by this name, and must leave the process that cleans up after it.
+    // Change the process name, so that `killall codeco` spares the process that cleans up.
     rustix::thread::set_name(c"replica-init")?;
     set_child_subreaper(Some(getpid()))?;
-    // A stopped init must see the end of its socket too.
+    // Resume a suspended init when the guard dies, so that it notices the closed socket.
     set_parent_process_death_signal(Some(Signal::CONT))?;
     let mut guard = Line::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;
     let ((launch, setup), timer, outer_proc) = (read_launch()?, Timer::new()?, File::open("/proc")?);
@@ -122,7 +128,8 @@ fn serve() -> io::Result<()> {
     Ok(())
 }
 
-/// Checks that the program is still wanted: files may have kept its preparation waiting beyond the lease.
+/// Returns `true` if the program should still start. Slow file operations may have delayed the setup beyond
+/// the lease.
 fn may_start(guard: &mut Line, lease: &mut Option<BootTime>) -> bool {
     let now = boot_now();
     while let Some(order) = guard.receive() {
@@ -141,11 +148,11 @@ fn read_launch() -> io::Result<(Launch, Setup)> {
     Ok((launch, decode(&mut frames).map_err(io::Error::other)?.unwrap_or_default()))
 }
 
-/// Starts the program. The inner error is one of the program, the outer one of the machine.
+/// Starts the program. The inner error is the program's fault, the outer error the machine's.
 fn start(prepared: &Prepared) -> io::Result<Result<Pid, String>> {
     let mut words: Vec<OsString> = Vec::new();
     if !getpid().is_init() {
-        // Without a namespace only the shim can tie the program to this process.
+        // Without a PID namespace, only the shim can make the program die with this process.
         words.extend(std::env::args_os().take_while(|word| word != ARGUMENT));
         words.extend([getpid().to_string().into(), "--".into()]);
     }
@@ -178,20 +185,20 @@ fn start(prepared: &Prepared) -> io::Result<Result<Pid, String>> {
 
 struct Init {
     guard: Line,
-    /// The program and its process group, until it is reaped: then another process may get the number.
+    /// Pid and process group of the program. Cleared when it is reaped, because the pid may then be reused.
     main: Option<Pid>,
     lease: Option<BootTime>,
     probes: Probes,
     grace: Micros,
-    /// End of the grace of a program that a probe ends.
+    /// End of the grace period of a program that is being stopped for a failed probe.
     unhealthy_until: Option<BootTime>,
 }
 
 impl Init {
-    /// Returns when the container is to end.
+    /// Supervises the program. Returns when the container must be killed.
     fn watch(&mut self, process: &OwnedFd, timer: &Timer) {
         loop {
-            // The time is read first, so that every extension sent before it counts.
+            // Read the time first, so that every extension sent before this moment is applied.
             let now = boot_now();
             while let Some(order) = self.guard.receive() {
                 match order {
@@ -216,7 +223,7 @@ impl Init {
             let fds = [guard, process.as_fd(), timer.as_fd()].into_iter().chain(self.probes.fd());
             let mut fds: Vec<PollFd<'_>> =
                 fds.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
-            // A failure is a reason to look again, as any event is.
+            // A poll error is treated like any wake-up.
             let _ = poll(&mut fds, None);
         }
     }
@@ -235,11 +242,12 @@ impl Init {
         }
     }
 
-    /// Returns only when nothing is left. A process that cannot be killed keeps the proof waiting.
+    /// Kills all descendants and returns only when none is left. An unkillable process delays the
+    /// confirmation of the stop.
     fn kill_all(&mut self) {
         self.signal(Signal::KILL);
         let mut pause = Duration::from_millis(1);
-        // Both are asked, in this order: a probe may make a child after the last one was reaped.
+        // Evaluate both, in this order: a probe may spawn a child after the last one was reaped.
         while self.probes.may_spawn() | self.reap(WaitOptions::empty()) {
             procfs::kill_descendants(&[]);
             std::thread::sleep(pause);
@@ -255,13 +263,14 @@ impl Init {
         }
     }
 
-    /// Reaps the children that have ended; `true` if others are left.
+    /// Reaps exited children. Returns `true` if any children remain.
     fn reap(&mut self, options: WaitOptions) -> bool {
         loop {
             match wait(WaitOptions::NOHANG | options) {
                 Ok(Some((pid, status))) if self.main == Some(pid) => {
                     self.main = None;
-                    // A program that a probe has ended has not done its work, whatever it returns.
+                    // A program stopped for a failed probe has not finished its work, even if it exits with
+                    // 0.
                     let exit = Some(exit_of(status))
                         .filter(|exit| !exit.success() || self.unhealthy_until.is_none());
                     self.guard.send(&Report::Exited(exit.unwrap_or(Exit::Signal(Signal::TERM.as_raw()))));

@@ -1,7 +1,9 @@
-//! What containers leave for the next copy of their replica: a small file each, in a folder of the run beside the logs.
+//! Checkpoint files: each container can leave a small file with a reference for the replica's next copy. The
+//! files are in a per-run folder beside the logs.
 //!
-//! The guard sets it aside once the container has ended well, and only that counts. What is there of one that was killed or
-//! has crashed may be half of a reference, or an old one, and would pass for its last words.
+//! The guard commits a file, by moving it, once its container has exited successfully. Only committed files
+//! are read. The file of a killed or crashed container may be partial or outdated, and must not pass for its
+//! final checkpoint.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _};
@@ -18,35 +20,37 @@ use rustix::fs::OFlags;
 use super::logs::STACK_LEN;
 use crate::runtime::supervisor::CONTAINER_COUNT_MAX;
 
-/// Longest content looked at: more than any reference has, whatever ends its lines.
+/// Maximum number of bytes read: more than the longest reference with any line ending.
 const READ_MAX: u64 = REFERENCE_BYTES_MAX as u64 + 64;
 
-/// The folder of a run: what an earlier one has left must not pass for its own.
+/// Returns the folder of one run. Each run has its own, so that files of an earlier run are never mistaken
+/// for its own.
 fn folder(state_folder: &Path, replica: &ReplicaId, token: Token) -> PathBuf {
     let owners = token.epoch.owner.0 ^ token.term.owner.0;
     super::logs::folder_of(state_folder, replica).join("left").join(format!("{token}.{owners:x}"))
 }
 
-/// Where a container writes its reference.
+/// Returns the path at which a container writes its reference.
 pub(super) fn file(state_folder: &Path, replica: &ReplicaId, token: Token, container: &str) -> PathBuf {
     folder(state_folder, replica, token).join(container)
 }
 
-/// Where the files of a run are set aside.
+/// Returns the folder for the committed files of a run.
 fn kept(run: &Path) -> PathBuf {
     let mut name = run.as_os_str().to_owned();
     name.push(".kept");
     name.into()
 }
 
-/// Makes the folders of `file`, without the file and without those of earlier runs. Called by the container's process: a slow
-/// disk keeps nobody else waiting. What is needed later is made now: by then the disk may be full.
+/// Creates the folders for `file`, and removes a stale file and the folders of earlier runs. Called in the
+/// container's process, so that a slow disk delays no other container. The folder for committed files is
+/// created now, because the disk may be full later.
 pub(super) fn make_room(file: &Path) -> io::Result<()> {
     let (Some(run), Some(name)) = (file.parent(), file.file_name()) else { return Ok(()) };
     let (Some(all), kept) = (run.parent(), kept(run)) else { return Ok(()) };
     for entry in fs::read_dir(all).into_iter().flatten().flatten() {
         if entry.path() != run && entry.path() != kept {
-            // Another container of this replica may be faster.
+            // Another container of this replica may have removed it already.
             let _ = fs::remove_dir_all(entry.path());
         }
     }
@@ -60,7 +64,7 @@ pub(super) fn make_room(file: &Path) -> io::Result<()> {
     note_use(all)
 }
 
-/// Sets aside what a container has left that has ended well.
+/// Commits the file of a container that has exited successfully.
 pub(super) fn keep(file: &Path) -> io::Result<()> {
     let (Some(run), Some(name)) = (file.parent(), file.file_name()) else { return Ok(()) };
     match fs::rename(file, kept(run).join(name)) {
@@ -70,7 +74,7 @@ pub(super) fn keep(file: &Path) -> io::Result<()> {
     }
 }
 
-/// The same on a thread of its own. Without one it counts as nothing left.
+/// Commits the file on a new thread. If no thread can be started, there is no checkpoint.
 pub(super) fn keep_in_background(file: PathBuf) -> Option<JoinHandle<()>> {
     let keep = move || {
         if let Err(error) = keep(&file) {
@@ -81,15 +85,16 @@ pub(super) fn keep_in_background(file: PathBuf) -> Option<JoinHandle<()>> {
     thread.inspect_err(|error| say!("what a container has left cannot be kept: {error}")).ok()
 }
 
-/// Folders of replicas that were used longest ago are removed with their logs.
+/// Updates the modification time of the replica's folder, because the least recently used folders are pruned
+/// with their logs.
 fn note_use(all: &Path) -> io::Result<()> {
     all.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.set_modified(SystemTime::now()))
 }
 
-/// What the containers of a run have left; of several the one whose name comes first counts.
+/// Reads the checkpoint of a run. If several containers left one, the first by name is used.
 ///
 /// # Errors
-/// Which container has left something that is no reference, and why.
+/// Names the container whose file is not a valid reference, and the reason.
 pub(crate) fn read(
     state_folder: &Path,
     replica: &ReplicaId,
@@ -116,7 +121,7 @@ pub(crate) fn read(
     Ok(None)
 }
 
-/// Whatever a workload has put there instead of a file is neither followed nor waited for.
+/// Reads a regular file. Does not follow a symlink or block on a FIFO that a workload has put there.
 fn content(file: &Path) -> io::Result<Vec<u8>> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let flags = i32::try_from(flags.bits()).map_err(io::Error::other)?;

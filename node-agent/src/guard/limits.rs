@@ -1,8 +1,9 @@
-//! Limits of processor and memory: a control group for each container that has any, where the agent may make one.
+//! CPU and memory limits: one control group per container with limits, if the agent is permitted to create
+//! it.
 //!
-//! Files and their meaning are those of the kernel's admin-guide/cgroup-v2.rst, and of cgroup-v1/memory.rst and
-//! scheduler/sched-bwc.rst for version 1. The init stays outside, so that a lack of memory ends the program and not the
-//! process that proves its end.
+//! The files are described in the kernel's admin-guide/cgroup-v2.rst, and for version 1 in
+//! cgroup-v1/memory.rst and scheduler/sched-bwc.rst. The init stays outside the group, so that the OOM killer
+//! hits the program and not the process that confirms its exit.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,13 +15,13 @@ use serde_json::Value;
 
 const ROOT: &str = "/sys/fs/cgroup";
 const PREFIX: &str = "codeco-replica-";
-/// The kernel's period of a quota, and its least quota, in microseconds.
+/// The kernel's quota period and minimum quota, in microseconds.
 const PERIOD: u64 = 100_000;
 const QUOTA_MIN: u64 = 1_000;
-/// An empty group of this age was left by an init that was killed.
+/// An empty group older than this was left by a killed init.
 const LEFT_AFTER: Duration = Duration::from_secs(60);
 
-/// One limit.
+/// A resource limit.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Limit {
     Cpu(MilliCpu),
@@ -28,7 +29,7 @@ pub(super) enum Limit {
 }
 
 impl Limit {
-    /// Those of a container of a pod spec. Zero is none, as in Kubernetes.
+    /// Returns the limits of a container in a pod spec. Zero means no limit, as in Kubernetes.
     pub(super) fn all_of(container: &Value) -> Vec<Self> {
         let text = |name: &str| container["resources"]["limits"][name].as_str();
         let cpu = text("cpu").and_then(|text| MilliCpu::parse_quantity(text).ok()).filter(|cpu| cpu.0 > 0);
@@ -74,7 +75,8 @@ impl Group {
             let own = root.join(list).join(path);
             return Some(Self { folder: own.join(name), own, unified: false });
         }
-        // In version 2 a group with processes gives no controllers to children, unless it is the root: so it is a sibling.
+        // In version 2, a non-root group with processes cannot delegate controllers to children, so use a
+        // sibling group.
         let path = Path::new(lines().find(|(list, _)| list.is_empty())?.1);
         let parent = root.join(path.parent().unwrap_or(path));
         Some(Self { folder: parent.join(name), own: root.join(path), unified: true })
@@ -82,7 +84,7 @@ impl Group {
 
     fn limit(&self, limit: Limit) -> io::Result<()> {
         if self.unified {
-            // It may be on already, by somebody with more rights.
+            // Errors are ignored: a more privileged process may have enabled the controller already.
             let _ = write(
                 &self.folder.with_file_name("cgroup.subtree_control"),
                 &format!("+{}", limit.controller()),
@@ -101,7 +103,7 @@ impl Group {
                     .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > LEFT_AFTER))
             };
             if other.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) && is_old() {
-                // The kernel refuses that for a group with processes.
+                // The kernel refuses to remove a group that has processes.
                 let _ = fs::remove_dir(other.path());
             }
         }
@@ -109,12 +111,12 @@ impl Group {
     }
 }
 
-/// Writes to a file of the kernel, and makes none.
+/// Writes to an existing control file. Never creates a file.
 fn write(file: &Path, text: &str) -> io::Result<()> {
     io::Write::write_all(&mut fs::File::options().write(true).open(file)?, text.as_bytes())
 }
 
-/// The groups of one container. They are removed with this.
+/// The control groups of one container. Dropping this value removes them.
 #[derive(Debug, Default)]
 pub(super) struct Groups(Vec<Group>);
 
@@ -140,12 +142,12 @@ impl Groups {
         Ok(groups)
     }
 
-    /// Makes processes that begin inside the groups, as children of this one.
+    /// Calls `spawn` while this process is inside the groups, so that its children start there.
     pub(super) fn inside<T>(&self, spawn: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let go_to = |folder: &Path| write(&folder.join("cgroup.procs"), "0");
         let spawned = self.0.iter().try_for_each(|group| go_to(&group.folder)).and_then(|()| spawn());
         for group in &self.0 {
-            // An init that must stay only shares the limits.
+            // If the init cannot leave the group, it merely shares the limits.
             let _ = go_to(&group.own);
         }
         spawned
@@ -160,7 +162,7 @@ impl Drop for Groups {
     }
 }
 
-/// Tries both limits on a group without processes.
+/// Returns `true` if both limits can be set, by trying them on an empty group.
 pub(crate) fn can_be_set() -> bool {
     Groups::make(&[Limit::Cpu(MilliCpu(10)), Limit::Memory(Bytes(1 << 24))]).is_ok()
 }

@@ -1,4 +1,4 @@
-//! The socket between the guard and a container's init. Neither end ever waits for the other.
+//! The non-blocking socket between the guard and a container's init.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
@@ -9,7 +9,7 @@ use bincode::{Decode, Encode};
 
 use super::{decode, encode};
 
-/// One end of it.
+/// One end of the socket.
 #[derive(Debug)]
 pub(super) struct Line {
     socket: UnixStream,
@@ -23,19 +23,19 @@ impl Line {
         Ok(Self { socket, received: Vec::new(), ended: false })
     }
 
-    /// Becomes readable with the next message; `None` once no more can come.
+    /// Returns a descriptor that becomes readable with the next message, or `None` once the socket is closed.
     pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
         (!self.ended).then(|| self.socket.as_fd())
     }
 
-    /// A message is lost only to an end that is gone or has not read for hundreds of messages.
+    /// Sends a message. It is lost only if the peer is gone or has hundreds of unread messages.
     pub(super) fn send(&mut self, message: &impl Encode) {
         if let Ok(frame) = encode(message) {
             let _ = self.socket.write_all(&frame);
         }
     }
 
-    /// The next message, if one has come.
+    /// Returns the next message, if one has arrived.
     pub(super) fn receive<T: Decode<()>>(&mut self) -> Option<T> {
         let mut chunk = [0; 1_024];
         while !self.ended {
@@ -53,9 +53,9 @@ impl Line {
         None
     }
 
-    /// Sends nothing more; the other end can still be heard.
+    /// Closes the sending side. Messages can still be received.
     pub(super) fn hang_up(&self) {
-        // It fails only where the other end is gone.
+        // This fails only if the peer is gone.
         let _ = self.socket.shutdown(Shutdown::Write);
     }
 }

@@ -1,4 +1,5 @@
-//! What makes a guard the only one of its state folder, and its children recognisable.
+//! The lock that allows only one guard per state folder, and the mark that identifies the guard's
+//! descendants.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};
@@ -10,7 +11,7 @@ use uuid::Uuid;
 const LOCK_FILE: &str = "guard.lock";
 const MARK_FILE: &str = "guard.id";
 
-/// Why a guard cannot take its state folder.
+/// The reason why a guard cannot use its state folder.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LockError {
     #[error("another guard is in charge of {folder}; connect to it instead")]
@@ -23,8 +24,8 @@ pub(super) enum LockError {
     Mark { file: String },
 }
 
-/// Locks the folder (made if absent, for this user alone). Held as long as the file is open. Waits for the lock, for as long
-/// as another guard is in charge, if told so.
+/// Locks the folder, creating it with owner-only access if needed. The lock is held while the returned file
+/// is open. With `waits`, blocks until another guard releases the lock.
 pub(super) fn lock(folder: &Path, waits: bool) -> Result<File, LockError> {
     let failed = |source| LockError::Folder { folder: folder.display().to_string(), source };
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed)?;
@@ -41,7 +42,7 @@ pub(super) fn lock(folder: &Path, waits: bool) -> Result<File, LockError> {
     }
 }
 
-/// The folder's mark, made at the first call. On disk before any process can carry it.
+/// Returns the folder's mark, creating it on first use. It is persisted before any process carries it.
 pub(super) fn mark(folder: &Path) -> Result<Uuid, LockError> {
     let failed = |source| LockError::Folder { folder: folder.display().to_string(), source };
     let file = folder.join(MARK_FILE);

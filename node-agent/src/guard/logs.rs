@@ -1,4 +1,4 @@
-//! What containers write: two files each, of which the older is thrown away.
+//! Container logs: a current and an older file per container. Rotation discards the older one.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -9,11 +9,11 @@ use std::time::SystemTime;
 
 use codeco_protocol::ids::{ReplicaId, ServiceName};
 
-/// Size at which a file becomes the older one.
+/// Size at which the current file is rotated.
 pub(crate) const FILE_LEN_MAX: u64 = 256 * 1024;
-/// Log folders kept, those of replicas that run not counted.
+/// Maximum number of log folders kept, not counting those of running replicas.
 const FOLDER_COUNT_MAX: usize = 128;
-/// Stack of a thread that copies or moves files: it has next to nothing on it.
+/// Stack size of the threads that copy or move files. They need very little.
 pub(super) const STACK_LEN: usize = 64 * 1024;
 const CHUNK_LEN: usize = 8 * 1024;
 
@@ -26,19 +26,19 @@ fn logs_folder(state_folder: &Path) -> PathBuf {
     state_folder.join("logs")
 }
 
-/// The folder with what a replica's containers write.
+/// Returns the folder with the logs of a replica's containers.
 pub(super) fn folder_of(state_folder: &Path, replica: &ReplicaId) -> PathBuf {
     logs_folder(state_folder).join(folder_name(replica))
 }
 
-/// Current and older file; `None` if the name cannot be that of a container.
+/// Returns the current and the older file, or `None` if the container name is invalid.
 fn files(state_folder: &Path, replica: &ReplicaId, container: &str) -> Option<(PathBuf, PathBuf)> {
     let container = ServiceName::new(container).ok()?;
     let folder = folder_of(state_folder, replica);
     Some((folder.join(format!("{container}.log")), folder.join(format!("{container}.log.1"))))
 }
 
-/// The last `len` bytes a container wrote; `None` if there is no log of it.
+/// Returns the last `len` bytes of a container's log, or `None` if it has no log.
 pub(crate) fn tail(
     state_folder: &Path,
     replica: &ReplicaId,
@@ -68,8 +68,8 @@ fn tail_of(file: &Path, len: usize) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// Copies `from` into the container's log until every writer has closed it, on a thread of its own: disks may be
-/// slow, and a guard must not be. `running`: log folders to keep.
+/// Copies `from` into the container's log until all writers have closed it. Uses a separate thread, so that a
+/// slow disk cannot block the guard. `running` names the log folders that must not be pruned.
 pub(super) fn copy_in_background(
     state_folder: &Path,
     replica: &ReplicaId,
@@ -98,13 +98,13 @@ struct Log {
 impl Log {
     fn copy(mut self, mut from: PipeReader) {
         let mut chunk = vec![0; CHUNK_LEN];
-        // The file is there from the start: an empty log is a log.
+        // Create the file at once, so that a container without output has an empty log.
         let mut told = self.append(&[]).is_err();
         loop {
             match from.read(&mut chunk) {
                 Ok(0) => return,
                 Ok(len) => {
-                    // Output that cannot be kept is dropped: a full disk must not stop the workload.
+                    // Drop output that cannot be written: a full disk must not stop the workload.
                     if let Err(error) = self.append(&chunk[..len])
                         && !std::mem::replace(&mut told, true)
                     {

@@ -1,4 +1,4 @@
-//! What agent and guard say to each other.
+//! The messages between agent and guard.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::ReplicaId;
@@ -11,100 +11,105 @@ use crate::runtime::{RunningReplica, RuntimeEvent, StartError, StopError};
 /// Version of these messages. A guard outlives its agent, so an upgraded agent may meet an older guard.
 pub(crate) const VERSION: u32 = 1;
 
-/// Id of the hello of an agent that knows [`Unready`](crate::runtime::RuntimeEventKind::Unready); earlier ones say 0. Guards
-/// refuse any other [`VERSION`] than their own, so that cannot tell it.
+/// Request id in the hello of an agent that understands
+/// [`Unready`](crate::runtime::RuntimeEventKind::Unready); older agents send 0. [`VERSION`] cannot signal
+/// this, because guards refuse any version but their own.
 pub(crate) const HELLO_KNOWS_UNREADY: u64 = 1;
 
-/// From agent to guard.
+/// A message from agent to guard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Request {
-    /// Chosen by the agent, comes back in the answer.
+    /// Chosen by the agent and echoed in the answer.
     pub(crate) id: u64,
-    /// What is asked.
+    /// The requested operation.
     pub(crate) body: RequestBody,
 }
 
-/// What the agent asks for. Append only.
+/// An operation that the agent requests. New variants must be appended.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum RequestBody {
-    /// First on every connection.
+    /// The first request on every connection.
     Hello {
         /// [`VERSION`] of the agent.
         version: u32,
     },
-    /// Take a replica over.
+    /// Start and supervise a replica.
     Start(Box<Workload>),
-    /// End a replica; answered once that is proven.
+    /// Stop a replica. Answered once the stop is confirmed.
     Stop {
-        /// Which one.
+        /// The replica to stop.
         replica: ReplicaId,
-        /// Under which token, or older.
+        /// Stops the copy with this token or an older one.
         token: Token,
     },
-    /// Describe the replicas above `after`, a page of them: one [`FromGuard::Listed`] each, then the answer.
+    /// List one page of the replicas after `after`. The guard sends one [`FromGuard::Listed`] per replica,
+    /// then the answer.
     List {
-        /// The last one of the page before.
+        /// The last replica of the previous page.
         after: Option<ReplicaId>,
     },
-    /// Let `fence` replicas run until then.
+    /// Extend the lease of `fence` replicas.
     ExtendLease {
-        /// New end, unless the present one is later.
+        /// New expiry. Ignored if the current expiry is later.
         until: BootTime,
     },
-    /// End the guard.
+    /// Shut the guard down.
     Shutdown {
-        /// Stop all replicas first, each with its grace; otherwise the guard refuses while something runs.
+        /// Stop all replicas first, each with its grace period. Otherwise the guard refuses while any replica
+        /// is running.
         stop_all: bool,
     },
 }
 
-/// From guard to agent.
+/// A message from guard to agent.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum FromGuard {
-    /// The answer to the request of this id.
+    /// The answer to a request.
     Answer {
-        /// The request.
+        /// Id of the request.
         id: u64,
-        /// What became of it.
+        /// The result.
         body: Answer,
     },
     /// One part of the answer to [`RequestBody::List`].
     Listed {
-        /// The request.
+        /// Id of the request.
         id: u64,
         /// One replica.
         replica: Box<RunningReplica>,
     },
-    /// Something happened.
+    /// A runtime event.
     Event(RuntimeEvent),
-    /// Another agent is in charge now; this connection is over.
+    /// Another agent has connected. This connection is closed.
     TakenOver,
 }
 
-/// What became of a request. Append only.
+/// The result of a request. New variants must be appended.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum Answer {
-    /// To `Hello`.
+    /// Answer to `Hello`.
     Welcome {
         /// [`VERSION`] of the guard.
         version: u32,
-        /// Random number of this guard process: another one means that everything of the former is dead.
+        /// Random id of this guard process. A different id means that all processes of the previous guard are
+        /// dead.
         instance: u128,
-        /// Its process.
+        /// Process id of the guard.
         pid: u32,
     },
-    /// To `Start`.
+    /// Answer to `Start`.
     Started(Result<(), StartError>),
-    /// To `Stop`.
+    /// Answer to `Stop`.
     Stopped(Result<(), StopError>),
-    /// To `List`, after its parts: whether there are more.
+    /// Answer to `List`, sent after the listed replicas.
     ListEnd {
-        /// Ask again after the last one.
+        /// True if there is another page.
         more: bool,
     },
-    /// To `ExtendLease`.
+    /// Answer to `ExtendLease`.
     LeaseUntil(BootTime),
-    /// To `Shutdown`: whether the guard ends. `false`: something runs and it was not asked to stop it.
+    /// Answer to `Shutdown`: `true` if the guard exits, `false` if replicas are running and `stop_all` was
+    /// not set.
     ShuttingDown(bool),
     /// The request was not understood or not allowed here.
     Refused(String),

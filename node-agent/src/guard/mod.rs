@@ -1,35 +1,36 @@
-//! The guard: a small process of its own that is the ancestor of all workload processes of a node.
+//! The guard: a small separate process that is the ancestor of all workload processes on a node.
 //!
-//! The agent may die at any moment; what runs then must neither become orphaned nor outlive its lease. So the
-//! agent never starts workloads itself. It starts the guard, detached, and talks to it over a unix socket in the
-//! state folder. The guard
-//! - kills every `fence` replica when the node's lease ends, on a timer of the boot clock;
-//! - keeps `autonomous` replicas, and restarts crashed containers while they are allowed to run;
-//! - obeys one agent at a time, the newest connection;
-//! - leaves nothing behind: each container has an `init` that ends all of it when the guard dies, in a PID namespace
-//!   where the guard may make one.
+//! The agent may die at any moment, and its workloads must then neither be orphaned nor outlive their lease.
+//! So the agent never starts workloads itself. It starts a detached guard and talks to it over a unix socket
+//! in the state folder. The guard
+//! - kills every `fence` replica when the node's lease expires, using a timer on the boot clock;
+//! - keeps `autonomous` replicas running, and restarts crashed containers while they are allowed to run;
+//! - obeys one agent at a time, the one with the newest connection;
+//! - leaves nothing behind: each container has an `init` that kills all its processes when the guard dies, in
+//!   a PID namespace if the guard may create one.
 //!
-//! One thread decides, waits in one `poll` and never touches a file on the way to a kill; container output is
-//! copied by threads of their own, so that a slow disk cannot delay the end of a lease.
+//! A single thread makes all decisions. It waits in one `poll` and never touches a file on the way to a kill.
+//! Separate threads copy container output, so that a slow disk cannot delay lease enforcement.
 //!
-//! The pods of a kubelet are guarded in the same way, by the same loop, where containers are not its children but those
-//! of a container runtime: see `pods`.
+//! The same loop also guards a kubelet's pods, whose containers are children of a container runtime and not
+//! of the guard: see `pods`.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `server` | the loop, and the agent it obeys |
-//! | `engine` | what makes and ends containers: `processes` or `pods` |
-//! | `messages`, `codec`, `connection`, `socket` | how agent and guard talk |
-//! | `spawn`, `container`, `line` | a container, from the guard's side |
-//! | `init`, `namespace`, `shim` | the same from inside |
-//! | `setup`, `probes` | what a pod spec asks of an init: variables, volumes, a user; checks |
+//! | `server` | the event loop and the connection to the agent |
+//! | `engine` | the interface that starts and stops containers: `processes` or `pods` |
+//! | `messages`, `codec`, `connection`, `socket` | the protocol between agent and guard |
+//! | `spawn`, `container`, `init_socket` | a container, from the guard's side |
+//! | `init`, `namespace`, `shim` | a container, from the inside |
+//! | `setup`, `probes` | pod spec features that the init implements: variables, volumes, user, probes |
 //! | `lock` | one guard per folder |
-//! | `left`, `logs`, `scratch` | what containers leave behind |
+//! | `checkpoint_files`, `logs`, `scratch` | files that containers leave behind |
 //!
-//! Without a namespace one gap is left: guard and init killed together. The program dies with them, and the next guard kills
-//! what carries the folder's mark in its environment; a descendant that has dropped the mark stays.
+//! Without a PID namespace, one gap remains: guard and init are killed together. The program dies with them,
+//! and the next guard kills all processes with the folder's mark in their environment. A descendant that has
+//! dropped the mark survives.
 
-/// Writes a line to the guard's log. A log that cannot be written is no reason to stop: `eprintln!` would panic.
+/// Writes a line to the guard's log. Unlike `eprintln!`, it does not panic if the log cannot be written.
 macro_rules! say {
     ($($part:tt)*) => {{
         use std::io::Write as _;
@@ -77,13 +78,14 @@ pub use shim::shim;
 pub(crate) use spawn::ENV_REPLICA;
 pub use spawn::replica_label;
 
-/// Exit code of a guard that found another one in charge of its state folder.
+/// Exit code of a guard whose state folder is locked by another guard.
 pub const EXIT_LOCKED: u8 = 3;
-/// What the guard writes to its standard output once it can be connected to.
+/// The line that the guard writes to standard output once it accepts connections.
 pub(crate) const READY_LINE: &str = "ready\n";
 
-/// Runs the guard until it is told to shut down or nobody needs it. Call it from the main thread, before any other
-/// thread or asynchronous runtime exists: children are tied to the life of the thread that made them.
+/// Runs the guard until it is shut down or has been idle for too long. Call it from the main thread, before
+/// any other thread or async runtime exists: children are tied to the lifetime of the thread that spawned
+/// them.
 pub fn run(options: GuardOptions) -> ExitCode {
     if options.cri.is_some() { serve::<pods::Pods>(options) } else { serve::<processes::Processes>(options) }
 }
@@ -91,7 +93,7 @@ pub fn run(options: GuardOptions) -> ExitCode {
 fn serve<E: engine::Engine>(options: GuardOptions) -> ExitCode {
     match server::Server::<E>::open(options) {
         Ok(mut server) => {
-            // Whoever started the guard waits for this line; a reader that has gone is no reason to stop.
+            // The process that started the guard waits for this line. Continue even if that process is gone.
             let mut stdout = std::io::stdout();
             let _ = stdout.write_all(READY_LINE.as_bytes()).and_then(|()| stdout.flush());
             server.run();

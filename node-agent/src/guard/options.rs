@@ -1,27 +1,28 @@
-//! How the guard is told what to do: arguments, so that it starts without any configuration file.
+//! The guard's command-line options. It needs no configuration file.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What a guard needs to know.
+/// Options of a guard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GuardOptions {
     /// Folder with the guard's lock, socket, mark and the logs of its containers. One guard per folder.
     pub state_folder: PathBuf,
-    /// What workloads see as `CODECO_NODE`.
+    /// The value of `CODECO_NODE` in workloads.
     pub node: String,
-    /// Program and first arguments that end up in [`shim`](super::shim()); not needed for pods.
+    /// Command line that runs [`shim`](super::shim()). Not needed for pods.
     pub shim_command: Vec<OsString>,
-    /// Socket of the container runtime (CRI) whose pods are guarded, instead of processes of its own.
+    /// Socket of the container runtime (CRI). If set, the guard watches that runtime's pods instead of its
+    /// own processes.
     pub cri: Option<PathBuf>,
-    /// Whether it waits for as long as another guard of the folder is in charge, and never ends for want of work.
+    /// True if the guard waits for another guard to release the folder, and never exits when idle.
     pub standby: bool,
-    /// How long a guard without agent and without anything that runs stays. Default 10 s.
+    /// Time after which a guard without an agent and without running replicas exits. Default 10 s.
     pub idle_after: Duration,
 }
 
-/// Why arguments are no options.
+/// An error in the guard's arguments.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OptionsError {
     /// Not an option of the guard.
@@ -35,14 +36,14 @@ pub enum OptionsError {
 }
 
 impl GuardOptions {
-    /// Options with the default of `idle_after`.
+    /// Creates options with the default `idle_after`.
     #[must_use]
     pub fn new(state_folder: PathBuf, node: String, shim_command: Vec<OsString>) -> Self {
         let idle_after = Duration::from_secs(10);
         Self { state_folder, node, shim_command, cri: None, standby: false, idle_after }
     }
 
-    /// The arguments that [`parse`](Self::parse) reads.
+    /// Returns the arguments that [`parse`](Self::parse) reads.
     #[must_use]
     pub fn to_args(&self) -> Vec<OsString> {
         let mut args: Vec<OsString> = vec![

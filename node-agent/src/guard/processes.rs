@@ -1,4 +1,4 @@
-//! Containers as processes of the guard.
+//! The engine that runs containers as child processes of the guard.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -22,24 +22,24 @@ use super::{lock, logs, namespace, procfs, spawn};
 use crate::runtime::RuntimeEvent;
 use crate::runtime::supervisor::{Signal, Slot, SpawnFailure};
 
-/// How long a new guard kills what a former one has left before it gives up.
+/// Time for which a new guard tries to kill the processes of an earlier guard before it gives up.
 const SWEEP_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The engine for child processes.
 #[derive(Debug)]
 pub(super) struct Processes {
     options: GuardOptions,
-    /// Held open, so that it is found wherever it is moved to.
+    /// The state folder, kept open so that it can be found after a move.
     folder: File,
     setting: spawn::Setting,
     containers: BTreeMap<Slot, Container>,
-    /// Where each container's processes write; kept over restarts, so that one log thread serves them all.
+    /// Output pipe of each container. It is kept across restarts, so that one log thread serves all of them.
     outputs: BTreeMap<Slot, PipeWriter>,
     scratch: Scratch,
 }
 
 impl Engine for Processes {
-    /// Returns once nothing of a former guard is left.
+    /// Returns once no process of an earlier guard is left.
     fn open(options: &GuardOptions) -> Result<(Self, Heritage), OpenError> {
         let mark = lock::mark(&options.state_folder)?;
         set_child_subreaper(Some(rustix::process::getpid()))
@@ -127,7 +127,7 @@ impl Engine for Processes {
         if let Source::Report(slot) | Source::End(slot) = source
             && let Some(container) = self.containers.get_mut(slot)
         {
-            // An init's reports come before its end.
+            // Read an init's reports before handling its exit.
             container.hear(slot, &mut news);
             if matches!(source, Source::End(_)) {
                 container.reap(now, slot, &mut news);
@@ -156,7 +156,8 @@ impl Engine for Processes {
 }
 
 impl Processes {
-    /// The next agent looks for logs, and for what copies have left, where the folder is by then.
+    /// Updates the path of the state folder after a move. The next agent expects logs and checkpoints at the
+    /// new location.
     fn find_folder(&mut self) {
         let found = fs::read_link(format!("/proc/self/fd/{}", self.folder.as_raw_fd()));
         if let Some(folder) = found.ok().filter(|folder| folder.is_dir()) {
@@ -165,7 +166,8 @@ impl Processes {
     }
 }
 
-/// Kills what carries this folder's mark, and waits for a former guard's inits: they end all else, and then themselves.
+/// Kills all processes with this folder's mark, and waits for the inits of an earlier guard, which kill their
+/// descendants and then exit.
 fn sweep(mark: Uuid) -> Result<(), OpenError> {
     let begun = Instant::now();
     let mut clean_looks = 0;

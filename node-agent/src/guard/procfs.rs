@@ -1,4 +1,4 @@
-//! What the process table says about processes that are ours.
+//! Finds and kills the guard's processes through /proc.
 
 use std::collections::HashMap;
 use std::fs;
@@ -9,24 +9,24 @@ use std::path::Path;
 use rustix::fs::{Mode, OFlags, openat};
 use rustix::process::{Pid, PidfdFlags, Signal, getpid, pidfd_open, pidfd_send_signal};
 
-/// Environment read per process at most; more than Linux lets a process start with by default.
+/// Maximum bytes of environment read per process. This exceeds Linux's default limit for a new process.
 const ENVIRON_LEN_MAX: u64 = 4 * 1024 * 1024;
 
-/// Processes that carry all of `marks` (`NAME=value`) in their environment, this one excepted. Dead ones that
-/// nobody has waited for yet carry nothing.
+/// Returns all other processes that have all `marks` (`NAME=value`) in their environment. Zombies have no
+/// environment and are not found.
 pub(super) fn marked(marks: &[String]) -> Vec<Pid> {
     pids().filter(|pid| *pid != getpid() && carries(*pid, marks)).collect()
 }
 
-/// Looks without a find, one after the other with a pause between them, before «none» is believed: a look is not
-/// atomic, and a process between two programs carries nothing for a moment.
+/// Number of consecutive empty scans, with pauses in between, needed to conclude that no process is left. A
+/// scan is not atomic, and a process briefly has no environment during `exec`.
 pub(super) const CLEAN_LOOKS: u32 = 2;
 
 /// Sends SIGKILL to every process that carries `marks`; returns how many there were.
 pub(super) fn kill_marked(marks: &[String]) -> usize {
     let found = marked(marks);
     for pid in &found {
-        // The number may belong to another process by now: hold on to the process, then look again.
+        // The pid may have been reused: open a pidfd, then check again.
         if let Ok(process) = pidfd_open(*pid, PidfdFlags::empty())
             && carries(*pid, marks)
             && let Err(error) = pidfd_send_signal(&process, Signal::KILL)
@@ -38,8 +38,8 @@ pub(super) fn kill_marked(marks: &[String]) -> usize {
     found.len()
 }
 
-/// Sends SIGKILL to all descendants of this process, except the `spared` children and theirs. Returns those found, dead
-/// ones that wait to be reaped too.
+/// Sends SIGKILL to all descendants of this process, except the `spared` children and their descendants.
+/// Returns the processes found, including zombies.
 pub(super) fn kill_descendants(spared: &[Pid]) -> Vec<Pid> {
     let mut children: HashMap<Pid, Vec<Pid>> = HashMap::new();
     for (pid, parent) in
@@ -50,11 +50,11 @@ pub(super) fn kill_descendants(spared: &[Pid]) -> Vec<Pid> {
     let (mut found, mut parents) = (Vec::new(), vec![getpid()]);
     while let Some(parent) = parents.pop() {
         for pid in children.remove(&parent).unwrap_or_default() {
-            // The number may belong to another process by now: hold on to the process, then look again.
+            // The pid may have been reused: open a pidfd, then check again.
             if let Ok(process) = pidfd_open(pid, PidfdFlags::empty())
                 && parent_of(pid).is_some_and(|now| now == parent || now == getpid())
             {
-                // One that survives is found again.
+                // A survivor is found again by the next call.
                 let _ = pidfd_send_signal(&process, Signal::KILL);
             }
             found.push(pid);
@@ -64,7 +64,8 @@ pub(super) fn kill_descendants(spared: &[Pid]) -> Vec<Pid> {
     found
 }
 
-/// The number of a process in the namespace that `proc` was mounted for (`pidfd_show_fdinfo` in Linux's fs/pidfs.c).
+/// Returns the pid of a process in the namespace for which `proc` was mounted (`pidfd_show_fdinfo` in Linux's
+/// fs/pidfs.c).
 pub(super) fn pid_seen_in(proc: &fs::File, process: &OwnedFd) -> Option<u32> {
     let path = format!("self/fdinfo/{}", process.as_raw_fd());
     let file = fs::File::from(openat(proc, path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?);
@@ -113,7 +114,8 @@ mod tests {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        // `spawn` returns while the kernel still sets the new program up; one that answers has its environment.
+        // `spawn` returns before the kernel has set up the new program. Once the child responds, its
+        // environment is in place.
         child.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
         child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
         let pid = Pid::from_child(&child);

@@ -10,19 +10,20 @@ use uuid::Uuid;
 
 const FOLDER: &str = "scratch";
 
-/// Names are random: a run may begin while the folder of the one before is being removed.
+/// The scratch folder of each running replica. Names are random, because a run may start while the previous
+/// run's folder is still being removed.
 #[derive(Debug)]
 pub(super) struct Scratch(BTreeMap<ReplicaId, Uuid>);
 
 impl Scratch {
-    /// Removes what a former guard has left.
+    /// Removes the folders that an earlier guard has left.
     pub(super) fn open(state_folder: &Path) -> Self {
         let left = fs::read_dir(state_folder.join(FOLDER)).into_iter().flatten().flatten();
         remove_in_background(left.map(|entry| entry.path()).collect());
         Self(BTreeMap::new())
     }
 
-    /// The folder of a run that may need one. Its init makes it.
+    /// Returns the folder of a run, if it may need one. The run's init creates it.
     pub(super) fn of(&mut self, state_folder: &Path, workload: &Workload) -> Option<PathBuf> {
         let name = workload
             .spec

@@ -1,4 +1,4 @@
-//! The guard's loop: wait, take note, carry out what the supervisor says.
+//! The guard's event loop: waits for events, passes them to the supervisor and carries out its actions.
 
 mod agent;
 
@@ -25,7 +25,7 @@ use crate::runtime::supervisor::{Action, Slot, SpawnFailure, Supervisor};
 /// Pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Micros = Micros::from_millis(100);
 
-/// Why a guard does not start. Nothing was started or left behind.
+/// The reason why a guard cannot start. Nothing was started or left behind.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpenError {
     #[error(transparent)]
@@ -58,10 +58,11 @@ pub(super) struct Server<E> {
 }
 
 impl<E: Engine> Server<E> {
-    /// Takes the state folder over: locks it, looks after what a former guard has left, listens.
+    /// Takes over the state folder: locks it, recovers what an earlier guard has left, and listens on the
+    /// socket.
     pub(super) fn open(options: GuardOptions) -> Result<Self, OpenError> {
         let failed = |what| move |source| OpenError::System { what, source };
-        // Fails where we lead a session already, which is as good.
+        // This fails if the process already leads a session, which is just as good.
         let _ = setsid();
         let lock = lock::lock(&options.state_folder, options.standby)?;
         let (engine, Heritage { lease_until, workloads }) = E::open(&options)?;
@@ -84,10 +85,10 @@ impl<E: Engine> Server<E> {
         Ok(server)
     }
 
-    /// Serves until told to shut down or until nobody needs it.
+    /// Runs the loop until the guard is shut down or has been idle for too long.
     pub(super) fn run(&mut self) {
         loop {
-            // Deadlines first, in every round: nothing else may delay the end of a lease.
+            // Handle deadlines first in every round: nothing may delay lease enforcement.
             self.feed(Supervisor::handle_time);
             let now = boot_now();
             let news = self.engine.look(now);
@@ -99,7 +100,8 @@ impl<E: Engine> Server<E> {
                 say!("the alarm cannot be set: {error}");
             }
             let ready = self.wait(now);
-            // After a pause inits may have ended what needs a lease: that is its expiry, not a failure of the programs.
+            // After a pause, inits may have killed containers whose lease expired. Handle the time first, so
+            // that this counts as lease expiry and not as a crash.
             self.feed(Supervisor::handle_time);
             for source in ready {
                 self.handle(&source);
@@ -147,7 +149,7 @@ impl<E: Engine> Server<E> {
         }
     }
 
-    /// Tells the supervisor what became of containers.
+    /// Passes container events to the supervisor.
     fn spread(&mut self, news: Vec<News>) {
         for news in news {
             match news {
@@ -171,7 +173,7 @@ impl<E: Engine> Server<E> {
         }
     }
 
-    /// Lets the supervisor take note of something and carries out what it says.
+    /// Passes an input to the supervisor and carries out the resulting actions.
     fn feed(&mut self, note: impl FnOnce(&mut Supervisor, BootTime, &mut Vec<Action>)) {
         let mut out = Vec::new();
         note(&mut self.supervisor, boot_now(), &mut out);

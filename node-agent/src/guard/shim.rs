@@ -1,8 +1,8 @@
-//! The shim: the first moments of a workload process that has no PID namespace.
+//! The shim: the first code that runs in a workload process without a PID namespace.
 //!
-//! It ties its life to its parent's, which only a process itself can do, and then becomes the workload's program.
-//! Its standard input is a pipe to the parent that closes by itself when the program has taken its place; until
-//! then it carries the reason why that cannot be done.
+//! It arranges to die with its parent, which only a process itself can do, and then executes the workload's
+//! program. Its standard input is a pipe to the parent. The pipe closes on a successful `exec`, and otherwise
+//! carries the error message.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -17,13 +17,13 @@ use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
 use super::{enter, init, left};
 
-/// Longest report of the shim.
+/// Maximum length of the shim's error report.
 const REPORT_LEN_MAX: usize = 1_024;
-/// As shells do it: the program was not found, or could not be run.
+/// Exit code for a program that was not found or could not be run, as in shells.
 pub(super) const EXIT_NOT_RUN: u8 = 127;
 
-/// Becomes `PROGRAM`, given the arguments `PARENT-PID -- PROGRAM [ARG]…`, and returns only if that fails. Given `--init`
-/// it is a container's init.
+/// Executes `PROGRAM`, given the arguments `PARENT-PID -- PROGRAM [ARG]…`, and returns only on failure. With
+/// `--init`, runs as a container's init instead.
 pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mut args = args.into_iter().peekable();
     if args.peek().is_some_and(|first| first == init::ARGUMENT) {
@@ -32,9 +32,9 @@ pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     if args.next_if(|first| first == enter::ARGUMENT).is_some() {
         return enter::run(args);
     }
-    // Guards of earlier versions start the shim without an init, and leave this to it.
+    // Older guards start the shim without an init, and expect it to prepare the checkpoint file.
     if let Some(file) = std::env::var_os(ENV_CHECKPOINT_FILE) {
-        // A workload that cannot write there sees it when it does; it is no reason not to run.
+        // Not fatal: the workload notices the problem when it writes.
         let _ = left::make_room(Path::new(&file));
     }
     let report = std::io::stdin().as_fd().try_clone_to_owned().map(File::from);
@@ -43,7 +43,7 @@ pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Err(message) => logged(message),
     };
     if let Ok(mut report) = report {
-        // The parent has gone: then nobody is left to tell, and the process ends anyway.
+        // A write error means that the parent is gone. This process exits either way.
         let _ = report.write_all(message.as_bytes());
     }
     ExitCode::from(EXIT_NOT_RUN)
@@ -59,7 +59,7 @@ fn become_program(args: impl IntoIterator<Item = OsString>) -> Result<std::conve
     let program = args.next().ok_or("the shim was started without a program")?;
     set_parent_process_death_signal(Some(Signal::KILL))
         .map_err(|error| format!("the process cannot be tied to its parent's life: {error}"))?;
-    // The parent may have died before the line above; then the kernel will never send that signal.
+    // If the parent died before the call above, the kernel never sends the signal.
     if getppid() != Some(parent) {
         return Err("its parent died while the process was being started".into());
     }
@@ -67,7 +67,7 @@ fn become_program(args: impl IntoIterator<Item = OsString>) -> Result<std::conve
     Err(not_runnable(&program, &error))
 }
 
-/// Writes a failure to the container's log, and cuts it for a report.
+/// Writes an error to the container's log, and returns it truncated for a report.
 pub(super) fn logged(mut message: String) -> String {
     let _ = writeln!(std::io::stderr(), "codeco: {message}");
     message.truncate(message.floor_char_boundary(REPORT_LEN_MAX));

@@ -10,15 +10,15 @@ use rustix::process::{geteuid, umask};
 
 const SOCKET_FILE: &str = "guard.sock";
 
-/// The socket's path by way of an open folder: a unix socket's own path is limited to 108 bytes, a state folder's
-/// is not.
+/// Returns a path to the socket through an open descriptor of the folder, because a unix socket path is
+/// limited to 108 bytes and the state folder's path may be longer.
 pub(crate) fn short_path(folder: &Path) -> io::Result<(OwnedFd, PathBuf)> {
     let folder = open(folder, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let path = PathBuf::from(format!("/proc/self/fd/{}/{SOCKET_FILE}", folder.as_raw_fd()));
     Ok((folder, path))
 }
 
-/// Listens for agents, in the place of whatever socket an earlier guard has left: the caller holds the lock.
+/// Listens for agents, replacing the socket of any earlier guard. The caller must hold the lock.
 pub(super) fn listen(folder: &Path) -> io::Result<UnixListener> {
     let (_open, path) = short_path(folder)?;
     remove(folder)?;
@@ -30,7 +30,7 @@ pub(super) fn listen(folder: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Removes the socket, so that nobody waits at a dead one.
+/// Removes the socket, so that no agent waits on a dead one.
 pub(super) fn remove(folder: &Path) -> io::Result<()> {
     match std::fs::remove_file(folder.join(SOCKET_FILE)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -38,7 +38,7 @@ pub(super) fn remove(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether the other end runs as this user or as root.
+/// Returns `true` if the peer runs as this user or as root.
 pub(super) fn peer_is_trusted(stream: &UnixStream) -> bool {
     rustix::net::sockopt::socket_peercred(stream)
         .is_ok_and(|peer| peer.uid == geteuid() || peer.uid.is_root())

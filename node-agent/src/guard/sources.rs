@@ -1,4 +1,4 @@
-//! What the guard waits for, in one `poll`.
+//! The event sources on which the guard waits in a single `poll`.
 
 use std::os::fd::BorrowedFd;
 
@@ -6,24 +6,24 @@ use rustix::event::{PollFd, PollFlags, poll};
 
 use crate::runtime::supervisor::Slot;
 
-/// Something to wait for.
+/// An event source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Source {
     Timer,
     Listener,
-    /// The agent in charge.
+    /// The current agent's connection.
     Agent,
-    /// A connection that has not said hello yet.
+    /// A connection that has not sent a hello yet.
     Newcomer,
-    /// The end of an init.
+    /// The exit of an init.
     End(Slot),
-    /// The report of an init.
+    /// A report from an init.
     Report(Slot),
-    /// What a container runtime says of its pods.
+    /// An update from the thread that watches pods.
     Pods,
 }
 
-/// A set of things to wait for.
+/// A set of event sources to wait on.
 #[derive(Debug, Default)]
 pub(super) struct Sources<'a> {
     names: Vec<Source>,
@@ -37,13 +37,14 @@ impl<'a> Sources<'a> {
         self.fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN | write));
     }
 
-    /// Waits; returns what is ready, nothing if a signal came in between.
+    /// Blocks until a source is ready, and returns the ready sources. Returns none if a signal interrupted
+    /// the wait.
     pub(super) fn wait(mut self) -> Vec<Source> {
         if let Err(error) = poll(&mut self.fds, None)
             && error != rustix::io::Errno::INTR
         {
             say!("waiting failed: {error}");
-            // The machine is short of memory: the deadlines are looked at again in a moment.
+            // The machine is low on memory. Pause briefly; the caller then checks its deadlines again.
             std::thread::sleep(std::time::Duration::from_millis(10));
             return Vec::new();
         }

@@ -1,4 +1,4 @@
-//! Makes a container's process.
+//! Spawns a container's init process.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,41 +25,42 @@ use super::setup::Setup;
 use super::{encode, left, namespace};
 use crate::runtime::supervisor::SpawnFailure;
 
-/// Longest message about a manifest.
+/// Maximum length of an error message about a manifest.
 const MESSAGE_LEN_MAX: usize = 1_024;
 const ENV_INIT: &str = "CODECO_INIT_OF";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Environment variable with the [`replica_label`] of what runs.
+/// Environment variable that holds the [`replica_label`] of a process.
 pub(crate) const ENV_REPLICA: &str = "CODECO_REPLICA";
 
 pub(super) const ENV_NODE: &str = "CODECO_NODE";
-/// Variables that the guard sets whatever a manifest says, beside those that no manifest may name.
+/// Variables that the guard always sets, overriding the manifest. These are in addition to the names that
+/// manifests may not use.
 pub(super) const GUARDS_OWN: [&str; 4] = ["CODECO_GUARD", ENV_REPLICA, "CODECO_CONTAINER", ENV_NODE];
 
-/// How processes name their replica in `CODECO_REPLICA`: `<app uid>/<service>-<index>`.
+/// Returns the value of `CODECO_REPLICA` for a replica: `<app uid>/<service>-<index>`.
 #[must_use]
 pub fn replica_label(replica: &ReplicaId) -> String {
     format!("{}/{}-{}", replica.app, replica.service, replica.index)
 }
 
-/// The environment entry that says: a process of the guard with this mark.
+/// Returns the environment entry that identifies workload processes of the guard with this mark.
 pub(super) fn guard_mark(mark: Uuid) -> String {
     format!("CODECO_GUARD={mark}")
 }
 
-/// The environment entry of that guard's inits.
+/// Returns the environment entry that identifies that guard's inits.
 pub(super) fn init_mark(mark: Uuid) -> String {
     format!("{ENV_INIT}={mark}")
 }
 
-/// The guard's part in the start of any container.
+/// The guard-wide settings that apply to every container start.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Setting {
     pub(super) mark: Uuid,
     /// End of the node's lease.
     pub(super) lease: BootTime,
-    /// PID namespaces can be made.
+    /// True if PID namespaces can be created.
     pub(super) namespaces: bool,
 }
 
@@ -69,11 +70,11 @@ pub(super) struct Spawned {
     pub(super) init: Pid,
     pub(super) line: Line,
     pub(super) needs_lease: bool,
-    /// The file that the container writes for the next copy.
+    /// Path of the checkpoint file that the container writes for the next copy.
     pub(super) left: Option<PathBuf>,
 }
 
-/// Starts the init of a container; `again`: not for the first time.
+/// Starts the init of a container. `again` is true for a restart.
 pub(super) fn spawn(
     options: &GuardOptions,
     setting: Setting,
@@ -94,7 +95,8 @@ pub(super) fn spawn(
         return Err(SpawnFailure::Permanent("the guard was started without a shim".into()));
     };
     let needs_lease = workload.spec.partition == PartitionPolicy::Fence;
-    // Of replicas that may run once only: where two may, neither is the last.
+    // Only replicas that run at most once have checkpoints: with two concurrent copies, neither checkpoint is
+    // the latest.
     let left = needs_lease
         .then(|| left::file(&options.state_folder, &workload.replica, workload.token, &container.name));
     let launch = Launch {
@@ -121,7 +123,7 @@ pub(super) fn spawn(
         .stdout(in_memory(&launch, &setup).map_err(transient("no file in memory"))?)
         .stderr(output.try_clone().map_err(transient("no pipe for its output"))?)
         .process_group(0);
-    // For the init of an earlier version, which a rollback puts on the disk.
+    // Set the directory here too, for an older init that a rollback may have installed.
     if let Some(folder) = container
         .working_dir
         .as_deref()
@@ -140,7 +142,7 @@ fn bytes_of(path: &Path) -> Vec<u8> {
     path.as_os_str().as_encoded_bytes().to_vec()
 }
 
-/// A file and no pipe: a long launch would fill that, and the guard must not wait.
+/// Writes the launch data to a memfd. A pipe could fill up and block the guard.
 fn in_memory(launch: &Launch, setup: &Setup) -> io::Result<File> {
     let file = File::from(memfd_create("launch", MemfdFlags::CLOEXEC)?);
     let frames = [encode(launch).map_err(io::Error::other)?, encode(setup).map_err(io::Error::other)?];
@@ -148,13 +150,14 @@ fn in_memory(launch: &Launch, setup: &Setup) -> io::Result<File> {
     Ok(file)
 }
 
-/// A pod spec asks to see the processes of the machine, or of its other containers, by the fields of Kubernetes' `PodSpec`.
+/// Returns `true` if the pod spec asks to see the processes of the host (`hostPID`) or of its other
+/// containers (`shareProcessNamespace`).
 fn shares_pids(pod_spec_json: &str) -> bool {
     serde_json::from_str::<serde_json::Value>(pod_spec_json)
         .is_ok_and(|pod| pod["hostPID"] == true || pod["shareProcessNamespace"] == true)
 }
 
-/// Checks what trying again cannot mend.
+/// Checks for errors in the spec that a retry cannot fix.
 pub(super) fn check(container: &ContainerSpec) -> Result<(), SpawnFailure> {
     let name = &container.name;
     let problem = if ServiceName::new(name.as_str()).is_err() {
@@ -175,7 +178,7 @@ pub(super) fn check(container: &ContainerSpec) -> Result<(), SpawnFailure> {
     Err(SpawnFailure::Permanent(cut(problem)))
 }
 
-/// Manifests may hold anything; what is said about them stays short.
+/// Truncates a message, which may quote arbitrary manifest content.
 fn cut(mut message: String) -> String {
     message.truncate(message.floor_char_boundary(MESSAGE_LEN_MAX));
     message
@@ -194,7 +197,7 @@ fn environment(
 ) -> Vec<(String, String)> {
     let mut all: BTreeMap<&str, String> = BTreeMap::from([("PATH", PATH.to_owned())]);
     all.extend(container.env.iter().map(|(key, value)| (key.as_str(), value.clone())));
-    // Ours last: a manifest cannot replace them.
+    // Set the guard's variables last, so that a manifest cannot override them.
     all.extend([
         ("CODECO_GUARD", mark.to_string()),
         (ENV_REPLICA, replica_label(&workload.replica)),
@@ -204,7 +207,7 @@ fn environment(
         (ENV_NODE, options.node.clone()),
     ]);
     if again && let Some(fresh) = all.get_mut(ENV_CHECKPOINT_FRESH) {
-        // It has run since.
+        // On a restart the checkpoint is no longer fresh, because the container has run since.
         "false".clone_into(fresh);
     }
     all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()

@@ -1,4 +1,4 @@
-//! An alarm on the boot clock: also right after the machine was suspended.
+//! A timer on the boot clock, which keeps counting while the machine is suspended.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -18,13 +18,13 @@ impl Timer {
         Ok(Self(timerfd_create(TimerfdClockId::Boottime, flags)?))
     }
 
-    /// Rings at `at`, at once if that has passed; `None` silences it.
+    /// Sets the timer to fire at `at`, or immediately if that has passed. `None` disarms it.
     pub(super) fn set(&self, at: Option<BootTime>) -> io::Result<()> {
         let span = |micros: u64| Timespec {
             tv_sec: i64::try_from(micros / 1_000_000).unwrap_or(i64::MAX),
             tv_nsec: i64::try_from(micros % 1_000_000).unwrap_or(0) * 1_000,
         };
-        // All zero would silence it.
+        // A value of zero would disarm the timer.
         let value = at.map_or(span(0), |at| span(at.0.max(1)));
         let alarm = Itimerspec { it_interval: span(0), it_value: value };
         timerfd_settime(&self.0, TimerfdTimerFlags::ABSTIME, &alarm)?;

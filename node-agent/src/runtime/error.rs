@@ -1,15 +1,15 @@
-//! Why a runtime did not do what it was asked for.
+//! The errors of runtime operations.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 
-/// The runtime could not be asked.
+/// The runtime could not be reached.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 #[error("the runtime of this node does not answer: {reason}; what it runs is unknown, ask again")]
 pub struct Unavailable {
-    /// What went wrong.
+    /// Description of the failure.
     pub reason: String,
 }
 
@@ -19,18 +19,18 @@ impl Unavailable {
     }
 }
 
-/// Why a replica was not started. Nothing was started.
+/// The reason why a replica was not started.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 pub enum StartError {
-    /// An older run of the replica is not proven to be over.
+    /// An older run of the replica is not confirmed to have stopped.
     #[error("{replica} still runs under token {running}; stop it first, then start it under the new token")]
     StillRunning {
         /// The replica.
         replica: ReplicaId,
-        /// Token of the run that is not over.
+        /// Token of the older run.
         running: Box<Token>,
     },
-    /// The order is older than what this node has obeyed.
+    /// The order's token is older than one that this node has already acted on.
     #[error("{replica} was not started: its token is older than {known}, which this node has obeyed")]
     Stale {
         /// The replica.
@@ -53,31 +53,32 @@ pub enum StartError {
     TooMany {
         /// The replica.
         replica: ReplicaId,
-        /// Replicas held, ended ones included.
+        /// Number of replicas in the runtime, including ended ones.
         count: u32,
     },
-    /// The specification is beyond a limit of the runtime.
+    /// The specification exceeds a limit of the runtime.
     #[error("{replica} was not started: {reason}")]
     Refused {
         /// The replica.
         replica: ReplicaId,
-        /// Which limit, and what was found.
+        /// The limit and the value found.
         reason: String,
     },
-    /// What runs containers here will not have it; another node may.
+    /// This node's container runtime rejects the replica. Another node may accept it.
     #[error("{replica} was not started here: {reason}")]
     Rejected {
         /// The replica.
         replica: ReplicaId,
-        /// Why.
+        /// The reason for the rejection.
         reason: String,
     },
-    /// The runtime could not be asked; perhaps the replica was started. Ask again: `start` is idempotent.
+    /// The runtime could not be reached, and the replica may or may not have started. Retry: `start` is
+    /// idempotent.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
 }
 
-/// Why a replica is not known to be stopped.
+/// The reason why a replica is not confirmed to have stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 pub enum StopError {
     /// The order is older than the run. Nothing was changed.
@@ -88,7 +89,8 @@ pub enum StopError {
         /// Token of the run.
         running: Box<Token>,
     },
-    /// Something of the replica was still there after the grace and the kill. The runtime goes on trying.
+    /// A process of the replica was still present after the grace period and SIGKILL. The runtime keeps
+    /// trying.
     #[error(
         "{replica} is not proven to be stopped after {waited}: a process of it survives SIGKILL (most likely it \
          hangs in the kernel); its resources stay taken, ask again"
@@ -96,15 +98,16 @@ pub enum StopError {
     NotProven {
         /// The replica.
         replica: ReplicaId,
-        /// How long the caller waited.
+        /// Time for which the caller waited.
         waited: Micros,
     },
-    /// The runtime could not be asked; perhaps it stops the replica. Ask again: `stop` is idempotent.
+    /// The runtime could not be reached, and may or may not be stopping the replica. Retry: `stop` is
+    /// idempotent.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
 }
 
-/// Why there is no log to show.
+/// The reason why a log is unavailable.
 #[derive(Debug, thiserror::Error)]
 pub enum LogsError {
     /// Nothing was ever written under this name, or it was removed since.
@@ -112,7 +115,7 @@ pub enum LogsError {
     NotFound {
         /// The replica.
         replica: ReplicaId,
-        /// The container asked for.
+        /// The requested container.
         container: String,
     },
     /// The log cannot be read.
@@ -122,7 +125,7 @@ pub enum LogsError {
         replica: ReplicaId,
         /// The container.
         container: String,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }

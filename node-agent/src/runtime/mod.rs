@@ -1,8 +1,8 @@
-//! Runtimes: what starts, watches and stops the replicas of a node, behind one trait.
+//! Runtimes start, watch and stop the replicas of a node, behind one trait.
 //!
-//! Every runtime follows the same rules, because all feed the same state machine (`supervisor`): a replica runs
-//! under at most one token at a time, a `fence` replica runs only while the node's lease holds, and «stopped» is
-//! said only once nothing of the replica is left.
+//! All runtimes follow the same rules, because they feed the same state machine (`supervisor`): a replica
+//! runs under at most one token at a time, a `fence` replica runs only while the node's lease is valid, and a
+//! replica is reported as stopped only when none of its processes is left.
 
 mod error;
 pub mod kubernetes;
@@ -28,62 +28,63 @@ pub use process::{ConnectError, ProcessOptions, ProcessRuntime};
 pub use simulated::{SimulatedOptions, SimulatedRuntime};
 pub use types::{Exit, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
-/// Runtime events waiting for the agent at most. A runtime that finds the queue full catches up from its state, so
-/// that the latest phase of every replica is told, though perhaps not each step on the way.
+/// Capacity of the queue of runtime events. A runtime that finds the queue full catches up from its state
+/// later, so the latest phase of every replica is reported, but intermediate steps may be skipped.
 pub const EVENT_QUEUE_LEN: usize = 1_024;
 
-/// Replicas a runtime holds at most, ended ones included.
+/// Maximum number of replicas in a runtime, including ended ones.
 pub const REPLICA_COUNT_MAX: usize = 1_024;
 
-/// Largest piece of a log handed out at once: what a container's two files hold.
+/// Maximum size of a log tail: the capacity of a container's two log files.
 pub const LOG_TAIL_BYTES_MAX: usize = 512 * 1024;
 
 /// Starts, watches and stops replicas.
 ///
-/// Constructors hand out the receiver of [`RuntimeEvent`]s beside the runtime. Terminal events (`Finished`,
-/// `Failed`, `LeaseExpired`, `Stopped`) promise that no process of the replica is left.
+/// Constructors return the runtime together with the receiver of its [`RuntimeEvent`]s. Terminal events
+/// (`Finished`, `Failed`, `LeaseExpired`, `Stopped`) guarantee that no process of the replica is left.
 #[async_trait]
 pub trait Runtime: Send + Sync {
-    /// Takes a replica over; its progress comes as events. Idempotent for a replica and token, also when that run
-    /// has ended in the meantime: [`list`](Self::list) tells how, and a run under the same token begins again only
-    /// after a [`stop`](Self::stop).
+    /// Starts a replica and reports its progress as events. Idempotent for a replica and token, even if that
+    /// run has ended since: [`list`](Self::list) shows the outcome, and the same token runs again only after
+    /// a [`stop`](Self::stop).
     ///
     /// # Errors
     /// [`StartError`]; nothing was started.
     async fn start(&self, workload: Workload) -> Result<(), StartError>;
 
-    /// Stops whatever runs of `replica` under `token` or an older one, forgets it, and returns once the stop is
-    /// proven. A replica that is not known is stopped already.
+    /// Stops the run of `replica` under `token` or an older token, forgets it, and returns once the stop is
+    /// confirmed. An unknown replica counts as stopped.
     ///
     /// # Errors
-    /// [`StopError`]; unless it is [`StopError::Stale`], the stop goes on and may be asked for again.
+    /// [`StopError`]. Except for [`StopError::Stale`], the stop continues and the call may be repeated.
     async fn stop(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError>;
 
-    /// What a run that was stopped has left for the next copy, if it may run once only; the same however often asked.
+    /// Returns the checkpoint that a stopped run of a fenced replica has left for the next copy. Idempotent.
     ///
     /// # Errors
-    /// What is wrong with it, naming the container. Asking again does not help.
+    /// Describes the invalid checkpoint and names its container. Retrying does not help.
     async fn left(&self, _replica: &ReplicaId, _token: Token) -> Result<Option<Reference>, String> {
         Ok(None)
     }
 
-    /// All replicas taken over and not stopped yet, ended ones included, ordered by id.
+    /// Lists all replicas that were started and not stopped yet, including ended ones, ordered by id.
     ///
     /// # Errors
-    /// [`Unavailable`]: unknown, which must never be read as «none».
+    /// [`Unavailable`]: the state is unknown. This must never be treated as an empty list.
     async fn list(&self) -> Result<Vec<RunningReplica>, Unavailable>;
 
-    /// How a replica fares under this token; `None` if it was not taken over under it, or is stopped.
+    /// Returns the phase of a replica under this token, or `None` if it was not started under it or has been
+    /// stopped.
     ///
     /// # Errors
-    /// [`Unavailable`]: unknown.
+    /// [`Unavailable`]: the phase is unknown.
     async fn phase(&self, replica: &ReplicaId, token: Token) -> Result<Option<ReplicaPhase>, Unavailable> {
         let list = self.list().await?;
         let found = list.into_iter().find(|r| r.workload.replica == *replica && r.workload.token == token);
         Ok(found.map(|replica| replica.phase))
     }
 
-    /// The last `tail_bytes` (at most [`LOG_TAIL_BYTES_MAX`]) of what a container wrote.
+    /// Returns the last `tail_bytes` (at most [`LOG_TAIL_BYTES_MAX`]) of a container's output.
     ///
     /// # Errors
     /// [`LogsError`].
@@ -94,25 +95,27 @@ pub trait Runtime: Send + Sync {
         tail_bytes: usize,
     ) -> Result<Vec<u8>, LogsError>;
 
-    /// The time that a copy without probes must have run to count as ready.
+    /// Returns the time for which a copy without probes must run to count as ready.
     fn moment(&self) -> Micros {
         Micros::ZERO
     }
 
-    /// It sets limits of processor and memory itself.
+    /// Returns `true` if the runtime itself enforces CPU and memory limits.
     fn sets_limits(&self) -> bool {
         false
     }
 
-    /// The folder of the files by which its replicas find each other's addresses, unless something else gives them names.
+    /// Returns the folder of the hosts files through which replicas find each other, or `None` if names are
+    /// resolved another way.
     fn hosts_folder(&self) -> Option<PathBuf> {
         None
     }
 
-    /// A program that runs the command which follows it inside a replica, and ends it when its own standard input closes.
+    /// Returns a command prefix that runs a command inside a replica, and kills it when standard input
+    /// closes.
     ///
     /// # Errors
-    /// The reason why there is none, for people.
+    /// A human-readable reason why this is not possible.
     fn entry_to(&self, _replica: &RunningReplica) -> Result<Vec<OsString>, String> {
         Err("this node's runtime starts no programs".to_owned())
     }

@@ -1,4 +1,5 @@
-//! The simulated runtime: replicas without processes, for trials, tests and benchmarks of everything else.
+//! The simulated runtime: replicas without processes, for trying out, testing and benchmarking the rest of
+//! the system.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -22,9 +23,9 @@ use super::{
 /// Settings of the simulated runtime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SimulatedOptions {
-    /// From the order to the running container. Default 20 ms.
+    /// Time from the start order until the container runs. Default 20 ms.
     pub start_delay: Duration,
-    /// From SIGTERM to the end of a container. Default 0.
+    /// Time from SIGTERM until the container exits. Default 0.
     pub stop_delay: Duration,
 }
 
@@ -34,18 +35,18 @@ impl Default for SimulatedOptions {
     }
 }
 
-/// Replicas that exist in memory only: after a restart of the agent there are none, as after a cold boot.
+/// A runtime whose replicas exist only in memory. After an agent restart there are none, as after a reboot.
 #[derive(Debug)]
 pub struct SimulatedRuntime {
     shared: Arc<Shared>,
-    /// Dropped with the runtime, which ends its clockwork.
+    /// Dropped with the runtime, which stops its background task.
     _alive: oneshot::Sender<()>,
 }
 
 #[derive(Debug)]
 struct Shared {
     options: SimulatedOptions,
-    /// The boot clock when tokio's clock showed `origin`: time passes as tokio says, so that tests may pause it.
+    /// The boot time at the instant `origin`. Time follows tokio's clock, so that tests can pause it.
     boot_origin: BootTime,
     origin: Instant,
     events: mpsc::Sender<RuntimeEvent>,
@@ -56,7 +57,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     supervisor: Supervisor,
-    /// What becomes of containers, and when.
+    /// Scheduled state changes of containers, by time.
     fates: BTreeMap<(BootTime, Slot), Fate>,
     waiters: BTreeMap<u64, oneshot::Sender<()>>,
     waiter_count: u64,
@@ -71,7 +72,7 @@ enum Fate {
 }
 
 impl SimulatedRuntime {
-    /// An empty runtime and its events. Needs a tokio runtime.
+    /// Creates an empty runtime and its event receiver. Must be called within a tokio runtime.
     #[must_use]
     pub fn new(options: SimulatedOptions) -> (Self, mpsc::Receiver<RuntimeEvent>) {
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
@@ -88,14 +89,14 @@ impl SimulatedRuntime {
         (Self { shared, _alive: alive }, event_queue)
     }
 
-    /// The boot clock as this runtime counts it: follows tokio's clock.
+    /// Returns this runtime's boot time, which follows tokio's clock.
     #[must_use]
     pub fn now(&self) -> BootTime {
         self.shared.now()
     }
 }
 
-/// Lets time pass for the replicas.
+/// Background task that advances the replicas as time passes.
 async fn run(shared: Arc<Shared>, mut dropped: oneshot::Receiver<()>) {
     loop {
         let deadline = shared.pass_time();
@@ -126,7 +127,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Carries out everything that is due; returns when something will be.
+    /// Carries out everything that is due, and returns the next deadline.
     fn pass_time(&self) -> Option<BootTime> {
         let now = self.now();
         let mut state = self.state();
@@ -150,7 +151,7 @@ impl Shared {
             self.carry_out(&mut state, now, out);
         }
         self.send_unsent(&mut state);
-        // A full queue has no event for «there is room again»: look after a moment.
+        // A full queue does not signal when it has room again, so retry shortly.
         let retry = (!state.unsent.is_empty()).then(|| now + Micros::from_millis(50));
         let fate = state.fates.first_key_value().map(|((at, _), _)| *at);
         [state.supervisor.deadline(), fate, retry].into_iter().flatten().min()
@@ -169,7 +170,7 @@ impl Shared {
                             Signal::Terminate => (self.options.stop_delay.into(), 15),
                             Signal::Kill => (Micros::ZERO, 9),
                         };
-                        // What was to become of it does not matter any more.
+                        // The signal supersedes any scheduled change.
                         state.fates.retain(|(_, other), _| *other != slot);
                         state.fates.insert((now + delay, slot), Fate::Ends(Exit::Signal(number)));
                         self.changed.notify_one();
@@ -190,7 +191,7 @@ impl Shared {
         self.send_unsent(state);
         let older_waits = state.unsent.contains_key(&event.replica);
         if older_waits || self.events.try_send(event.clone()).is_err() && !self.events.is_closed() {
-            // Only the newest of each replica is kept: the latest phase is what counts.
+            // Keep only the newest event of each replica, because only the latest phase matters.
             state.unsent.insert(event.replica.clone(), event);
         }
     }

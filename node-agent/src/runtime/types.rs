@@ -1,4 +1,4 @@
-//! What a runtime says about its replicas.
+//! The replica states and events that a runtime reports.
 
 use std::fmt;
 
@@ -8,17 +8,17 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
 
-/// How a container's main process ended.
+/// The exit status of a container's main process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Exit {
-    /// It returned this exit status.
+    /// Exited with this code.
     Code(i32),
-    /// This signal killed it.
+    /// Killed by this signal.
     Signal(i32),
 }
 
 impl Exit {
-    /// Whether it returned 0.
+    /// Returns `true` for exit code 0.
     #[must_use]
     pub fn success(self) -> bool {
         self == Self::Code(0)
@@ -34,30 +34,30 @@ impl fmt::Display for Exit {
     }
 }
 
-/// Where a replica is in its life on this node.
+/// The lifecycle phase of a replica on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum ReplicaPhase {
-    /// Taken over; not every container runs yet.
+    /// Accepted, but not every container is running yet.
     Starting,
-    /// Every container that has not finished runs.
+    /// Every container that has not finished is running.
     Running,
-    /// A container has ended and waits to be started again.
+    /// A container has exited and is waiting to be restarted.
     BackingOff,
-    /// Being ended; something of it may still run.
+    /// Being stopped. Some of its processes may still be running.
     Stopping,
-    /// Every container has finished well and is not started again. Nothing runs.
+    /// Every container has exited successfully and is not restarted. Nothing runs.
     Finished,
-    /// It cannot run, or a container failed and is not started again. Nothing runs.
+    /// The replica cannot run, or a container has failed and is not restarted. Nothing runs.
     Failed {
-        /// What happened and what to do.
+        /// The cause and a suggested remedy.
         message: String,
     },
-    /// Killed at the end of the node's lease. Nothing runs.
+    /// Killed when the node's lease expired. Nothing runs.
     LeaseExpired,
 }
 
 impl ReplicaPhase {
-    /// Whether nothing of it runs and nothing will be started.
+    /// Returns `true` if nothing is running and nothing will be started.
     #[must_use]
     pub fn is_ended(&self) -> bool {
         matches!(self, Self::Finished | Self::Failed { .. } | Self::LeaseExpired)
@@ -78,93 +78,96 @@ impl fmt::Display for ReplicaPhase {
     }
 }
 
-/// A replica a runtime has taken over.
+/// A replica that a runtime has accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RunningReplica {
     /// Replica, token and specification, as handed to `start`.
     pub workload: Workload,
-    /// Where it is in its life.
+    /// The lifecycle phase.
     pub phase: ReplicaPhase,
-    /// Main process (and process group) of the first container that runs; `None` while none does.
+    /// Main process (and process group) of the first running container, or `None` if none is running.
     pub pid: Option<u32>,
-    /// When it was taken over.
+    /// Time at which the runtime accepted the replica.
     pub started_at: BootTime,
-    /// How often one of its containers was started again.
+    /// Total number of container restarts.
     pub restarts: u32,
 }
 
-/// Something happened to a replica.
+/// An event of one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RuntimeEvent {
-    /// To which replica.
+    /// The replica.
     pub replica: ReplicaId,
-    /// Under which token it was started.
+    /// The token under which the replica was started.
     pub token: Token,
-    /// What happened.
+    /// The kind of event.
     pub kind: RuntimeEventKind,
 }
 
-/// What happened to a replica. Append only: guard and agent may be of different versions.
+/// The kind of a runtime event. New variants must be appended, because guard and agent may have different
+/// versions.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum RuntimeEventKind {
-    /// A container's process exists.
+    /// A container's process was created.
     Started {
         /// Name of the container.
         container: String,
-        /// Its main process; `None` where the runtime has none.
+        /// Pid of the main process, or `None` if the runtime has none.
         pid: Option<u32>,
     },
-    /// Every container runs its own program, and its probes pass.
+    /// Every container is running its program, and all probes pass.
     Ready,
-    /// A container's main process ended.
+    /// A container's main process has exited.
     Exited {
         /// Name of the container.
         container: String,
-        /// How it ended.
+        /// The exit status.
         exit: Exit,
     },
-    /// A container is started again after a while.
+    /// A container will be restarted after a delay.
     Restarting {
         /// Name of the container.
         container: String,
-        /// How long it waits.
+        /// The delay before the restart.
         delay: Micros,
     },
-    /// Every container has finished well. Nothing runs.
+    /// Every container has exited successfully. Nothing runs.
     Finished,
-    /// It cannot run, or failed for good. Nothing runs.
+    /// The replica cannot run, or has failed permanently. Nothing runs.
     Failed {
-        /// What happened and what to do.
+        /// The cause and a suggested remedy.
         message: String,
     },
-    /// It was killed at the end of the node's lease. Nothing runs.
+    /// The replica was killed when the node's lease expired. Nothing runs.
     LeaseExpired,
-    /// It was stopped as asked. Nothing runs.
+    /// The replica was stopped on request. Nothing runs.
     Stopped,
-    /// It ended with what ran it, through no fault of its own: whoever wants it starts it again. Nothing runs.
+    /// The replica ended through no fault of its own, for example with its guard or pod. The caller restarts
+    /// it if it is still wanted. Nothing runs.
     Lost {
-        /// What happened.
+        /// The cause.
         message: String,
     },
-    /// Somebody else ends it, and it will not be started here again: the next copy is wanted elsewhere, soon.
+    /// Another party is evicting the replica, and it will not restart here. The next copy should start
+    /// elsewhere soon.
     Leaving {
-        /// Why.
+        /// The reason.
         message: String,
     },
-    /// What runs containers here will not have it, now or any more: it is wanted elsewhere. Nothing runs.
+    /// This node's container runtime rejects the replica, so it should be placed elsewhere. Nothing runs.
     Rejected {
-        /// Why.
+        /// The reason.
         message: String,
     },
     /// A probe of a container fails, or the container cannot be started for now.
     Unready {
-        /// Which container, and why.
+        /// The container and the reason.
         message: String,
     },
 }
 
 impl RuntimeEventKind {
-    /// Whether it says that nothing of the replica runs any more.
+    /// Returns `true` if the event implies that nothing of the replica is running any more.
     #[must_use]
     pub fn is_terminal(&self) -> bool {
         match self {

@@ -1,22 +1,22 @@
-//! Questions to the API server, each with a deadline.
+//! Requests to the API server, each with a timeout.
 
 use std::time::Duration;
 
-/// One answer may take so long.
+/// Timeout of one request.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Why there is no good answer.
+/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
-    /// The API server says no.
+    /// The API server returned an error status.
     #[error("{1}")]
     Refused(u16, String),
-    /// It may have done what was asked, or not.
+    /// The request may or may not have been executed.
     #[error("the API server cannot be asked: {0}")]
     Unknown(String),
 }
 
-/// An answer of the API server, or that there was none in time.
+/// Awaits a request to the API server with a timeout.
 pub(super) async fn call<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
     match tokio::time::timeout(ANSWER_MAX, asked).await {
         Ok(Ok(answer)) => Ok(answer),

@@ -1,4 +1,5 @@
-//! Volumes of pods: which nodes reach them, and what must be said before one that does not exist yet is made near its pod.
+//! Volume scheduling: finds the nodes that can reach a pod's volumes, and binds claims that wait for their
+//! first consumer.
 
 use codeco_placement::pods::NodeTerm;
 use codeco_protocol::api::{LabelCondition, Quantity as _};
@@ -12,17 +13,17 @@ use serde_json::json;
 use super::call::{CallError, call};
 use super::read;
 
-/// Tells a provisioner of volumes where the pod will be.
+/// Annotation that informs a volume provisioner of the pod's node.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// The provisioner of classes whose volumes people make.
+/// The provisioner of storage classes whose volumes are created manually.
 const BY_HAND: &str = "kubernetes.io/no-provisioner";
-/// Label of a zone, as volumes have it.
+/// The zone label of volumes.
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// What a pod's volumes ask of its node.
+/// The constraints that a pod's volumes put on its node.
 #[derive(Debug, Default)]
 pub(super) struct Reach {
-    /// For each volume, nodes that reach it.
+    /// For each volume, the nodes that can reach it.
     pub(super) volumes: Vec<Vec<NodeTerm>>,
     /// Claims that only one pod at a time may use.
     pub(super) sole_claims: Vec<String>,
@@ -34,29 +35,29 @@ pub(super) struct Reach {
 #[derive(Debug, Clone)]
 pub(super) struct Waiting {
     claim: String,
-    /// Volumes that would do, smallest first; none if one is made for it.
+    /// Suitable existing volumes, smallest first. Empty if the volume is provisioned dynamically.
     candidates: Vec<(String, Vec<NodeTerm>)>,
     is_made: bool,
 }
 
 impl Waiting {
-    /// Whether people make such volumes, and not a program when it is asked to.
+    /// Returns `true` if the volume must be created manually and not by a provisioner.
     pub(super) fn is_for_people(&self) -> bool {
         !self.is_made
     }
 }
 
-/// Why a pod cannot have its volumes yet.
+/// The reason why a pod's volumes are not available yet.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReachError {
-    /// In the words of kube-scheduler.
+    /// The pod must wait. The message matches kube-scheduler's.
     #[error("{0}")]
     Waits(String),
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
-/// What the volumes of a pod ask of its node.
+/// Computes the constraints that a pod's volumes put on its node.
 pub(super) async fn reach(client: &Client, pod: &Pod) -> Result<Reach, ReachError> {
     let mut reach = Reach::default();
     let namespace = pod.namespace().unwrap_or_default();
@@ -101,19 +102,19 @@ pub(super) async fn reach(client: &Client, pod: &Pod) -> Result<Reach, ReachErro
     Ok(reach)
 }
 
-/// Nodes that reach a volume; `None` if all do.
+/// Returns the nodes that can reach a volume, or `None` if all can.
 fn places(volume: &PersistentVolume) -> Option<Vec<NodeTerm>> {
     let affinity = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref());
     if let Some(required) = affinity.and_then(|affinity| affinity.required.as_ref()) {
         return Some(required.node_selector_terms.iter().map(read::node_term).collect());
     }
-    // Of several zones `__` is between them.
+    // Multiple zones are separated by `__`.
     let zones = volume.labels().get(ZONE)?.split("__").map(ToOwned::to_owned).collect();
     let labels = [(ZONE.to_owned(), LabelCondition::In(zones))].into_iter().collect();
     Some(vec![NodeTerm { labels, ..NodeTerm::default() }])
 }
 
-/// Volumes made by people that would do for a claim, smallest first.
+/// Lists the available manually created volumes that satisfy a claim, smallest first.
 async fn free(
     client: &Client,
     claim: &PersistentVolumeClaim,
@@ -149,7 +150,8 @@ fn anywhere() -> Vec<NodeTerm> {
     vec![NodeTerm { fields, ..NodeTerm::default() }]
 }
 
-/// Has the volumes made, or taken, that waited for the node. The pod can be bound once all are; `false` until then.
+/// Provisions or binds the volumes that were waiting for the node. Returns `true` once all are bound, so that
+/// the pod can be bound.
 pub(super) async fn settle(
     client: &Client,
     namespace: &str,
@@ -161,7 +163,8 @@ pub(super) async fn settle(
     for waiting in waiting {
         let claim = call(claims.get(&waiting.claim)).await?;
         if claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound")) {
-            // Somebody else may have bound it meanwhile, to a volume that is elsewhere.
+            // Another party may have bound the claim in the meantime, to a volume that this node cannot
+            // reach.
             let name = claim.spec.and_then(|spec| spec.volume_name).unwrap_or_default();
             let volume = call(Api::<PersistentVolume>::all(client.clone()).get(&name)).await?;
             if places(&volume).is_some_and(|terms| !terms.iter().any(|term| term.holds(node))) {
@@ -183,7 +186,7 @@ pub(super) async fn settle(
     Ok(all_bound)
 }
 
-/// Gives a claim the first volume near a node that nobody else has taken.
+/// Binds a claim to the first unclaimed volume that the node can reach.
 async fn take(
     client: &Client,
     namespace: &str,
@@ -202,7 +205,7 @@ async fn take(
         }
         let reference = json!({ "kind": "PersistentVolumeClaim", "apiVersion": "v1", "namespace": namespace,
                                 "name": waiting.claim, "uid": claim.uid() });
-        // Refused if somebody has changed it since.
+        // The resource version makes the patch fail if the volume has changed since it was read.
         let patch = json!({ "metadata": { "resourceVersion": volume.resource_version() },
                             "spec": { "claimRef": reference } });
         return call(volumes.patch(name, &PatchParams::default(), &Patch::Merge(&patch))).await.map(drop);

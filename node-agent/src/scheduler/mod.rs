@@ -1,18 +1,19 @@
-//! Gives nodes to pods of a Kubernetes cluster that ask for us (`schedulerName: codeco`), as kube-scheduler does for
-//! others. [`codeco_placement::pods`] decides; here are the watches that tell it what is there, and what it orders.
+//! A Kubernetes scheduler for pods that request it (`schedulerName: codeco`), working as kube-scheduler does
+//! for other pods. [`codeco_placement::pods`] makes the decisions; this module runs the watches that feed it
+//! and carries the decisions out.
 //!
-//! Two of these at a time do no harm: a pod is bound once, by its uid. While the API server is away nothing happens, and
-//! what it says when it is back counts.
+//! Two instances can safely run at once, because a pod is bound only once, by its uid. While the API server
+//! is unreachable nothing is scheduled, and its state is authoritative when it returns.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `mod` | the loop: hear, decide, bind |
-//! | `read` | nodes and pods, from Kubernetes' types |
+//! | `mod` | the loop: watch, decide, bind |
+//! | `read` | converts Kubernetes nodes and pods |
 //! | `claims` | volumes of pods |
-//! | `tell` | events and conditions, for people |
-//! | `watches` | one stream of all that is watched |
-//! | `office` | the scheduler of a cluster's lead, and what it may do |
-//! | `call` | questions with a deadline |
+//! | `events` | events and conditions for users |
+//! | `watches` | all watches as one stream |
+//! | `lead` | runs the scheduler on a cluster's lead, with the configured authority |
+//! | `call` | API requests with a timeout |
 
 mod call;
 mod claims;
@@ -50,49 +51,49 @@ use watches::{Heard, Watches};
 
 use crate::runtime::run_of;
 
-/// Names under which pods ask for us.
+/// The `schedulerName` values that select this scheduler.
 pub const SCHEDULER_NAMES: [&str; 2] = ["codeco", "qos-scheduler"];
-/// Most pods that are being bound at a time.
+/// Maximum number of concurrent bindings.
 const BINDINGS_MAX: usize = 32;
-/// Between two looks at volumes that are being made.
+/// Poll interval for volumes that are being provisioned.
 const VOLUME_PAUSE: Duration = Duration::from_millis(500);
-/// Looks at volumes before the pod waits for its turn again: two minutes.
+/// Number of volume polls (two minutes) after which the pod is queued again.
 const VOLUME_LOOKS: usize = 240;
-/// Until a pod is looked at again that could not be bound.
+/// Retry delay for a pod that could not be bound.
 const AGAIN: Duration = Duration::from_secs(2);
-/// Until volumes are looked for again that people make.
+/// Retry delay for a pod that waits for a manually created volume.
 const VOLUMES_AGAIN: Duration = Duration::from_secs(5);
-/// Between two reports of what would have been.
+/// Interval between updates of the shadow report.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
-/// A promise without a pod is believed for so long.
+/// Time after which a hold expires if its pod has not appeared.
 const HOLD_FOR: Micros = Micros::from_secs(30);
-/// Annotation of a pod: why it is where it is.
+/// Pod annotation with the reason for its placement.
 const DECISION: &str = "codeco.he-codeco.eu/decision";
 
-/// What the scheduler may do, and for whom.
+/// The pods that the scheduler handles, and its authority.
 #[derive(Debug, Clone)]
 pub struct SchedulerOptions {
-    /// Pods with one of these as `schedulerName` are its own.
+    /// The scheduler handles pods whose `schedulerName` is one of these.
     pub names: Vec<String>,
-    /// What it may do.
+    /// The permitted actions.
     pub authority: Authority,
 }
 
-/// Room that the fleet has promised to a replica of its own, whose pod may not be there yet.
+/// Capacity that the lead has reserved for a replica whose pod may not exist yet.
 #[derive(Debug)]
 pub struct Hold {
     /// The node.
     pub node: String,
     /// The replica.
     pub replica: ReplicaId,
-    /// Under which token it runs.
+    /// The replica's token.
     pub token: Token,
-    /// What it asks for.
+    /// The reserved resources.
     pub resources: Resources,
 }
 
 impl Hold {
-    /// Stands for the pod that is to come.
+    /// Returns the placeholder uid for the future pod.
     fn uid(replica: &ReplicaId, token: Token) -> String {
         format!("{replica}/{token:?}")
     }
@@ -106,13 +107,13 @@ impl Hold {
     }
 }
 
-/// What a task has found out.
+/// The result of a background task.
 enum Done {
-    /// What the volumes of a pod ask for; which look this was.
+    /// The volume constraints of a pod, with the number of the lookup.
     Reached(u64, Box<Pod>, Result<Reach, ReachError>),
-    /// A pod as it is by now, or that it is gone.
+    /// The current state of a pod to retry, or `None` if it is gone.
     Again(Option<Box<Pod>>),
-    /// What became of a binding.
+    /// The result of a binding.
     Bound(Arc<PodSpec>, String, Result<(), CallError>),
 }
 
@@ -120,30 +121,31 @@ struct Shell {
     client: Client,
     options: SchedulerOptions,
     scheduler: Scheduler,
-    /// Of pods that others place.
+    /// Comparison with the placements of other schedulers.
     shadow: Shadow,
-    /// Whether what is heard is news, and not how things were found.
+    /// True once the initial listing is complete, so that further events are real changes.
     is_begun: bool,
     queue: Queue,
-    /// The last look at the volumes of each pod, while it is under way: what an earlier one finds is out of date.
+    /// Number of each pod's latest volume lookup in progress. Results of earlier lookups are discarded.
     looks: BTreeMap<String, u64>,
     looked: u64,
-    /// Volumes that pods without a node wait for, by the uid of the pod.
+    /// The claims that unscheduled pods are waiting for, by pod uid.
     volumes: BTreeMap<String, Vec<Waiting>>,
-    /// Nodes as they were heard of, for volumes that are made near them.
+    /// The known nodes, used to match volumes to the chosen node.
     nodes: BTreeMap<String, NodeSpec>,
-    /// Pods that are on their way to a node.
+    /// Pods whose binding is in progress.
     binding: BTreeMap<String, Arc<PodSpec>>,
-    /// Promises whose pods have not been heard of, and until when they are believed.
+    /// Holds whose pods have not appeared yet, with their expiry.
     holds: BTreeMap<String, BootTime>,
     tasks: JoinSet<Done>,
     teller: Teller,
-    /// Whether something has changed that may help those that wait.
+    /// True if a change may have made waiting pods schedulable.
     stirred: bool,
 }
 
-/// Schedules until `stopped` resolves, and tells what it would have done with pods that others place. `holds` is room that is
-/// not to be given away. Boxed at both ends, so that it is compiled here and not once more in every program that runs it.
+/// Schedules pods until `stopped` resolves, and reports where it would have placed the pods of other
+/// schedulers. `holds` delivers capacity that must stay reserved. Both futures are boxed, so that this code
+/// is compiled once here and not again in every program that calls it.
 pub fn run<'a>(
     client: Client,
     options: SchedulerOptions,
@@ -201,7 +203,7 @@ async fn run_until(
                 report.send_if_modified(|known| *known != now && { *known = now; true });
             }
         }
-        // What has come meanwhile counts before anything is decided.
+        // Apply all pending updates before making any decision.
         while let Some(heard) = watches.ready() {
             shell.hear(heard);
         }
@@ -257,7 +259,7 @@ impl Shell {
             self.shadow.placed(&mut self.scheduler, &known, node, is_new);
             self.scheduler.set_pod(known, node);
         } else if self.binding.contains_key(&uid) {
-            // It is about to have a node; if it does not get it, it is read again.
+            // The binding is in progress. If it fails, the pod is fetched again.
         } else if pod.metadata.deletion_timestamp.is_some()
             || spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty())
         {
@@ -268,7 +270,7 @@ impl Shell {
                 self.shadow.refused(&mut self.scheduler, &known, reasons);
             }
         } else if self.options.authority < Authority::Place {
-            // It waits for somebody who may.
+            // Leave the pod pending: this scheduler is not authorized to place it.
         } else if read::claims(&pod).is_empty() {
             self.open(read::pod(&pod, Vec::new(), Vec::new()), Vec::new());
         } else {
@@ -329,7 +331,7 @@ impl Shell {
         self.stirred = true;
     }
 
-    /// Gives nodes to those whose turn it is.
+    /// Schedules the pods that are due in the queue.
     fn decide(&mut self) {
         if std::mem::take(&mut self.stirred) {
             self.queue.stir();
@@ -350,7 +352,7 @@ impl Shell {
                     }
                     self.teller.refused(&pod, unfit.to_string(), nominated);
                     if self.volumes.get(&pod.uid).is_some_and(|all| all.iter().any(Waiting::is_for_people)) {
-                        // Nobody tells of new volumes: they are asked for again.
+                        // Volumes are not watched, so poll for new ones.
                         self.queue.remove(&pod.uid);
                         self.volumes.remove(&pod.uid);
                         self.look_again(pod, VOLUMES_AGAIN);
@@ -364,7 +366,7 @@ impl Shell {
         let waiting = self.volumes.remove(&pod.uid).unwrap_or_default();
         self.queue.remove(&pod.uid);
         self.looks.remove(&pod.uid);
-        // It counts there from now on; if the binding fails it is taken away again.
+        // Assume that the pod is on the node. This is undone if the binding fails.
         self.scheduler.set_pod(Arc::clone(&pod), &choice.node);
         self.binding.insert(pod.uid.clone(), Arc::clone(&pod));
         let (client, why) = (self.client.clone(), tell::why(choice));
@@ -375,7 +377,7 @@ impl Shell {
         });
     }
 
-    /// Ends a pod for a more important one.
+    /// Preempts a pod in favour of a more important one.
     fn end_for(&mut self, pod: &PodSpec, victim: &Arc<PodSpec>) {
         self.teller.preempted(victim, pod);
         let (client, victim) = (self.client.clone(), Arc::clone(victim));
@@ -383,7 +385,7 @@ impl Shell {
             let only = Preconditions { uid: Some(victim.uid.clone()), resource_version: None };
             let parameters = DeleteParams { preconditions: Some(only), ..DeleteParams::default() };
             let api: Api<Pod> = Api::namespaced(client, &victim.namespace);
-            // Whoever needs the room asks again, whatever came of this.
+            // Errors are only logged: the waiting pod triggers another preemption if needed.
             if let Err(error) = call(api.delete(&victim.name, &parameters)).await {
                 tracing::info!(pod = victim.name, %error, "a pod was not ended for a more important one");
             }
@@ -426,7 +428,7 @@ impl Shell {
         }
     }
 
-    /// Has a look in a while at what has become of a pod.
+    /// Fetches a pod again after `pause`, to retry scheduling it.
     fn look_again(&mut self, pod: Arc<PodSpec>, pause: Duration) {
         let client = self.client.clone();
         self.tasks.spawn(async move {
@@ -442,13 +444,13 @@ impl Shell {
     }
 }
 
-/// A pod, if it is there: by a list of one, which whoever watches pods may ask for.
+/// Fetches a pod by name. Uses `list` instead of `get`, so that the permissions for watching pods are enough.
 async fn find(api: &Api<Pod>, name: &str) -> Result<Option<Pod>, CallError> {
     let only = ListParams::default().fields(&format!("metadata.name={name}"));
     Ok(call(api.list(&only)).await?.items.pop())
 }
 
-/// Binds a pod, once its volumes are there.
+/// Binds a pod once its volumes are bound.
 async fn bind(
     client: &Client,
     pod: &PodSpec,
@@ -465,7 +467,7 @@ async fn bind(
         tokio::time::sleep(VOLUME_PAUSE).await;
     }
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
-    // The API server takes annotations of a binding over to the pod, in the same step.
+    // The API server copies a binding's annotations to the pod atomically.
     let binding = json!({
         "apiVersion": "v1",
         "kind": "Binding",
@@ -477,7 +479,7 @@ async fn bind(
         call(api.create_subresource::<_, serde_json::Value>("binding", &pod.name, &parameters, &binding));
     match bound.await {
         Err(CallError::Unknown(error)) => {
-            // It may have been bound all the same.
+            // The pod may have been bound despite the error.
             let found = find(&api, &pod.name).await?;
             let found = found.ok_or_else(|| CallError::Refused(404, "it is gone".to_owned()))?;
             let there = found.spec.and_then(|spec| spec.node_name);

@@ -1,9 +1,11 @@
-//! The scheduler in the office of a cluster's lead. What it may do says the object `EdgeCluster` with the cluster's name,
-//! in the cluster itself: no hub can give itself more, and none must be reached. There the lead says in return how the
-//! cluster stands. Without such objects (their definition is not installed) it observes.
+//! Runs the scheduler on a cluster's lead.
 //!
-//! A `Lease` says who leads, and in which term. Whoever leads no more and has not heard of it yet learns it there, and places
-//! and ends no pods from then on.
+//! Its authority comes from the `EdgeCluster` object with the cluster's name, stored in the cluster itself.
+//! No hub can therefore raise the authority, and no hub needs to be reachable. The lead writes the cluster's
+//! status to the same object. If the CRD is not installed, the scheduler only observes.
+//!
+//! A `Lease` records the lead and its term. A deposed lead that has not noticed yet finds out from it, and
+//! stops placing and preempting pods.
 
 use std::time::Duration;
 
@@ -25,14 +27,14 @@ use super::call::call;
 use super::watches::AWAY_MAX;
 use super::{Hold, SCHEDULER_NAMES, SchedulerOptions};
 
-/// Between two looks whether the status is still true.
+/// Interval between updates of the `EdgeCluster` status.
 const TELL_PAUSE: Duration = Duration::from_secs(5);
-/// How long the Lease of a cluster's lead lasts without being renewed, in seconds: as that of a node.
+/// Duration of the lead's Lease in seconds; the same as a node's.
 const LEASE_LASTS: i32 = 40;
-/// Most promises that wait to be taken into account.
+/// Capacity of the queue of holds.
 const HOLDS_MAX: usize = 4_096;
 
-/// See the module.
+/// A handle to the task that runs the scheduler while this agent is the lead.
 #[derive(Debug)]
 pub struct Office {
     fact: watch::Sender<Option<ClusterFact>>,
@@ -40,7 +42,7 @@ pub struct Office {
     shadow: watch::Receiver<Option<ShadowView>>,
 }
 
-/// What is known of the object.
+/// The last observed state of the `EdgeCluster` object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Word {
     generation: i64,
@@ -49,7 +51,7 @@ struct Word {
 }
 
 impl Office {
-    /// Opens it, empty.
+    /// Starts the task. It stays idle until this agent becomes the lead.
     #[must_use]
     pub fn open(client: Client) -> Self {
         let (fact, office) = watch::channel(None);
@@ -59,7 +61,7 @@ impl Office {
         Self { fact, holds, shadow }
     }
 
-    /// How the cluster stands, in the words of this agent while it leads; `None` when it does not.
+    /// Sets the cluster's state while this agent is the lead, or `None` when it is not.
     pub fn set(&self, fact: Option<&ClusterFact>) {
         self.fact.send_if_modified(|known| {
             let changed = known.as_ref() != fact;
@@ -70,13 +72,14 @@ impl Office {
         });
     }
 
-    /// Keeps room that was promised to a replica.
+    /// Holds the capacity that was reserved for a replica.
     pub fn hold(&self, hold: Hold) {
-        // Left out if too many wait: the kubelet refuses what is too much, and it goes elsewhere.
+        // Dropped if the queue is full. The kubelet then rejects any pod that does not fit, and it is placed
+        // elsewhere.
         let _ = self.holds.try_send(hold);
     }
 
-    /// What would have been done with pods of others; `None` if this agent does not lead.
+    /// Returns the shadow report on foreign pods, or `None` if this agent is not the lead.
     #[must_use]
     pub fn shadow(&self) -> Option<ShadowView> {
         self.shadow.borrow().clone()
@@ -100,7 +103,7 @@ async fn keep(
     }
 }
 
-/// Schedules in one term, as long as nobody stops it, anew with each change of authority.
+/// Runs the scheduler for one term until cancelled, restarting it on each change of authority.
 async fn serve(
     client: &Client,
     fact: &ClusterFact,
@@ -114,7 +117,7 @@ async fn serve(
     let (allow, allowed) = watch::channel(Authority::Observe);
     let (report, reports) = watch::channel(ShadowReport::default());
     let (hold, held) = watch::channel(None);
-    // It is not given back: the next lead takes it as soon as it is elected.
+    // The Lease is never released: the next lead takes it over as soon as it is elected.
     let (_keeps, never) = watch::channel(false);
     let wants = Candidacy {
         name: format!("codeco-lead-{name}"),
@@ -143,7 +146,7 @@ async fn serve(
             tracing::info!(cluster = name, %authority, "looks after pods of others");
             let options = SchedulerOptions { names: SCHEDULER_NAMES.map(str::to_owned).to_vec(), authority };
             let changed = async {
-                // Never closed while this runs.
+                // The channel stays open while this future runs.
                 let _ = allowed.wait_for(|now| *now != authority).await;
             };
             super::run(client.clone(), options, report.clone(), holds, changed.boxed()).await;
@@ -166,14 +169,14 @@ async fn serve(
     );
 }
 
-/// The resource.
+/// Returns the API resource of `EdgeCluster`.
 fn resource() -> ApiResource {
     let (group, version) =
         codeco_protocol::api::API_VERSION.split_once('/').unwrap_or(("codeco.he-codeco.eu", "v1alpha1"));
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, "EdgeCluster"), "edgeclusters")
 }
 
-/// Follows the object, and makes it where it is missing.
+/// Watches the `EdgeCluster` object, and creates it if it is missing.
 async fn listen(objects: &Api<DynamicObject>, name: &str, word: &watch::Sender<Word>) {
     let own = watcher::Config::default().fields(&format!("metadata.name={name}"));
     let mut events = std::pin::pin!(watcher(objects.clone(), own).backoff(WatchAgain::within(AWAY_MAX)));
@@ -203,7 +206,7 @@ async fn listen(objects: &Api<DynamicObject>, name: &str, word: &watch::Sender<W
                     tracing::debug!(name, %error, "no EdgeCluster was made");
                 }
             }
-            // Its definition is not there. What is away for a while changes nothing.
+            // The CRD is not installed. Other errors are temporary and leave the state unchanged.
             Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) if status.code == 404 => {
                 word.send_if_modified(|known| std::mem::take(known) != Word::default());
             }
@@ -212,7 +215,7 @@ async fn listen(objects: &Api<DynamicObject>, name: &str, word: &watch::Sender<W
     }
 }
 
-/// Says how the cluster stands, whenever that has changed.
+/// Writes the cluster's status to the object whenever it changes.
 async fn tell(
     objects: &Api<DynamicObject>,
     name: &str,

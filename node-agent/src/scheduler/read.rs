@@ -1,4 +1,4 @@
-//! What counts of nodes and pods, read from Kubernetes' own types.
+//! Converts Kubernetes nodes and pods to the scheduler's types.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt as _;
 
-/// Label of a node that is itself.
+/// The label with a node's host name.
 const HOSTNAME: &str = "kubernetes.io/hostname";
-/// Label of the zone it is in.
+/// The label with a node's zone.
 const ZONE: &str = "topology.kubernetes.io/zone";
-/// Labels in which pods of one template differ.
+/// Labels that differ between pods of the same template.
 const OWN_LABELS: [&str; 3] = [
     "statefulset.kubernetes.io/pod-name",
     "apps.kubernetes.io/pod-index",
     "batch.kubernetes.io/job-completion-index",
 ];
 
-/// Amounts as Kubernetes writes them. What cannot be read counts as none.
+/// Converts a Kubernetes resource list. An invalid quantity counts as zero.
 fn amounts<'a>(list: impl IntoIterator<Item = (&'a String, &'a Quantity)>) -> Amounts {
     let mut amounts = Amounts::default();
     for (name, Quantity(text)) in list {
@@ -49,7 +49,8 @@ fn amounts<'a>(list: impl IntoIterator<Item = (&'a String, &'a Quantity)>) -> Am
     amounts
 }
 
-/// What a pod takes of its node: what its containers request together, or what it needs while it starts if that is more.
+/// Returns a pod's effective requests: the sum over its containers, or the peak during initialization if that
+/// is higher.
 fn requests(pod: &KubernetesPod) -> Amounts {
     let of = |container: &Container| {
         let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
@@ -59,7 +60,7 @@ fn requests(pod: &KubernetesPod) -> Amounts {
     for container in pod.init_containers.iter().flatten() {
         let mut during = of(container);
         if container.restart_policy.as_deref() == Some("Always") {
-            // Stays beside all that follow.
+            // A sidecar keeps running alongside all later containers.
             sum.add(&during);
             during = Amounts::default();
         }
@@ -69,7 +70,7 @@ fn requests(pod: &KubernetesPod) -> Amounts {
     pod.containers.iter().for_each(|container| sum.add(&of(container)));
     sum.raise_to(&peak);
     if let Some(whole) = pod.resources.as_ref().and_then(|resources| resources.requests.as_ref()) {
-        // Said of the pod as a whole, it counts instead.
+        // Pod-level requests override the containers' requests.
         let whole = amounts(whole);
         for (own, whole) in sum.common.iter_mut().zip(whole.common).filter(|(_, whole)| *whole > 0) {
             *own = whole;
@@ -82,7 +83,7 @@ fn requests(pod: &KubernetesPod) -> Amounts {
     sum
 }
 
-/// A node.
+/// Converts a node.
 pub(super) fn node(node: &Node) -> NodeSpec {
     let spec = node.spec.clone().unwrap_or_default();
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref());
@@ -107,7 +108,7 @@ fn effect(text: &str) -> Option<Effect> {
     }
 }
 
-/// Why its scheduler has found no node for a pod.
+/// Returns the reason why a pod's scheduler has found no node for it.
 pub(super) fn refusal(pod: &Pod) -> Option<&str> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let scheduled = conditions.iter().find(|condition| condition.type_ == "PodScheduled")?;
@@ -115,7 +116,7 @@ pub(super) fn refusal(pod: &Pod) -> Option<&str> {
         .then(|| scheduled.message.as_deref().unwrap_or_default())
 }
 
-/// Claims of volumes a pod uses. A volume that lives as long as the pod has one of its own.
+/// Returns the names of a pod's volume claims, including the generated claims of ephemeral volumes.
 pub(super) fn claims(pod: &Pod) -> Vec<String> {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let claims = volumes.filter_map(|volume| match (&volume.persistent_volume_claim, &volume.ephemeral) {
@@ -126,7 +127,8 @@ pub(super) fn claims(pod: &Pod) -> Vec<String> {
     claims.collect()
 }
 
-/// A pod; `volumes` says for each of its volumes which nodes reach it, and `sole_claims` which it cannot share.
+/// Converts a pod. `volumes` lists the nodes that can reach each of its volumes, and `sole_claims` the claims
+/// that it cannot share.
 pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, sole_claims: Vec<String>) -> PodSpec {
     let none = KubernetesPod::default();
     let spec = pod.spec.as_ref().unwrap_or(&none);
@@ -149,7 +151,7 @@ pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, sole_claims: Vec<Strin
         labels: pod.labels().clone(),
         priority: spec.priority.unwrap_or(0),
         preempts: spec.preemption_policy.as_deref() != Some("Never"),
-        // Replicas of ours have their own lead.
+        // CODECO's own replicas are preempted only by their lead.
         yields: pod.labels().get("app.kubernetes.io/managed-by").is_none_or(|by| by != "codeco"),
         is_pinned: owners.iter().any(|owner| owner.kind == "DaemonSet" || owner.kind == "Node"),
         leaves: pod.metadata.deletion_timestamp.is_some(),
@@ -175,7 +177,7 @@ fn demand(spec: &KubernetesPod, affinity: &Affinity, volumes: Vec<Vec<NodeTerm>>
         let value = match toleration.operator.as_deref() {
             Some("Exists") => None,
             None | Some("Equal" | "") => Some(toleration.value.clone().unwrap_or_default()),
-            // Of a newer Kubernetes: it is not known what it covers.
+            // Ignore an unknown operator from a newer Kubernetes version.
             Some(_) => return None,
         };
         let effect = match toleration.effect.as_deref() {
@@ -198,7 +200,7 @@ fn one_of(values: impl IntoIterator<Item = String>) -> LabelCondition {
     LabelCondition::In(values.into_iter().collect())
 }
 
-/// A term of a node selector.
+/// Converts a node selector term.
 pub(super) fn node_term(term: &NodeSelectorTerm) -> NodeTerm {
     let all = |list: &Option<Vec<NodeSelectorRequirement>>| -> Selector {
         list.iter().flatten().map(|r| (r.key.clone(), condition(&r.operator, r.values.as_deref()))).collect()
@@ -220,12 +222,12 @@ fn condition(operator: &str, values: Option<&[String]>) -> LabelCondition {
     }
 }
 
-/// What nothing meets: how a condition counts that is not understood.
+/// Returns a condition that never matches. Used for conditions that are not understood.
 fn nothing() -> LabelCondition {
     LabelCondition::In(BTreeSet::new())
 }
 
-/// A selector of labels; one that is left out selects nothing, an empty one everything.
+/// Converts a label selector. An absent selector matches nothing, and an empty one matches everything.
 fn selector(selector: Option<&LabelSelector>) -> Selector {
     let Some(selector) = selector else { return [(String::new(), nothing())].into_iter().collect() };
     let labels = selector.match_labels.iter().flatten();
@@ -255,7 +257,7 @@ fn spread(pod: &Pod, spec: &KubernetesPod) -> Vec<Spread> {
     if pod.metadata.owner_references.as_ref().is_none_or(Vec::is_empty) {
         return Vec::new();
     }
-    // Copies of one thing are better apart, also when nobody says so.
+    // By default, spread the pods of one owner over hosts and zones.
     let labels = pod.labels().iter().filter(|(key, _)| !OWN_LABELS.contains(&key.as_str()));
     let pods: Selector = labels.map(|(key, value)| (key.clone(), one_of([value.clone()]))).collect();
     let apart = |topology: &str, skew| Spread {
@@ -300,7 +302,7 @@ fn ports(spec: &KubernetesPod) -> Vec<HostPort> {
     taken.collect()
 }
 
-/// How many pods may go.
+/// Converts a disruption budget.
 pub(super) fn budget(budget: &PodDisruptionBudget) -> Budget {
     let spec = budget.spec.as_ref();
     let left = budget.status.as_ref().map_or(0, |status| status.disruptions_allowed);

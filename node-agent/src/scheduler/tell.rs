@@ -1,8 +1,8 @@
-//! What people read of the scheduler's work: events and conditions as kube-scheduler writes them, with our reasons.
+//! Writes the scheduler's events and pod conditions in kube-scheduler's format, with CODECO's reasons.
 //!
-//! Binding comes first. Events follow one by one. Where many pods come at once, those that only say that all went well are left
-//! out: why a pod is where it is stands on the pod itself, and the API server has as many requests to answer as there are pods,
-//! not twice as many.
+//! Binding has priority, and events are written afterwards, one at a time. During a burst of pods,
+//! `Scheduled` events are dropped. The pod's annotation already holds the reason for its placement, and the
+//! API server then handles one request per pod instead of two.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -17,28 +17,28 @@ use tokio::sync::mpsc;
 
 use super::call::call;
 
-/// Most events that wait to be written.
+/// Capacity of the queue of unwritten events.
 const EVENTS_MAX: usize = 4_096;
-/// While more than this many wait, nothing is written of pods that have got a node.
+/// `Scheduled` events are dropped while more than this many events are queued.
 const GOOD_NEWS_MAX: usize = 32;
-/// Longest text of an event.
+/// Maximum length of an event's text.
 const NOTE_MAX: usize = 1_000;
 
-/// Something to be written down.
+/// A queued event.
 struct Note {
     pod: ObjectReference,
     event: Event,
-    /// Why it has no node, and on which one room is being made for it.
+    /// For an unschedulable pod: the reason, and the node nominated for preemption.
     unscheduled: Option<(String, Option<String>)>,
 }
 
 pub(super) struct Teller {
     notes: mpsc::Sender<Note>,
-    /// Last words about pods that have no node.
+    /// The last reason reported for each unschedulable pod.
     told: BTreeMap<String, String>,
 }
 
-/// Why a node was chosen, in a line.
+/// Explains in one line why a node was chosen.
 pub(super) fn why(choice: &Choice) -> String {
     let mut text = format!("best of {} that fit, of {} nodes:", choice.fitting, choice.nodes);
     for (name, part, weight) in choice.parts.iter().filter(|(_, part, _)| *part != 0.0) {
@@ -49,7 +49,7 @@ pub(super) fn why(choice: &Choice) -> String {
     text
 }
 
-/// Where a pod goes, and why.
+/// Formats the chosen node and the reason.
 pub(super) fn assigned(node: &str, why: &str) -> String {
     format!("to {node}: {why}")
 }
@@ -69,7 +69,7 @@ impl Teller {
         self.tell(pod, EventType::Normal, "Scheduled", text, None);
     }
 
-    /// A pod has no node. Said once for each reason.
+    /// Reports an unschedulable pod, once per distinct reason.
     pub(super) fn refused(&mut self, pod: &PodSpec, why: String, nominated: Option<String>) {
         if nominated.is_none() && self.told.get(&pod.uid) == Some(&why) {
             return;
@@ -130,7 +130,7 @@ async fn write(client: Client, mut notes: mpsc::Receiver<Note>) {
     }
 }
 
-/// The pod's condition `PodScheduled`, and where room is being made for it.
+/// Sets the pod's `PodScheduled` condition and its nominated node.
 async fn say_why(
     client: &Client,
     pod: &ObjectReference,

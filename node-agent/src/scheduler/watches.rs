@@ -1,4 +1,4 @@
-//! Everything that is watched, as one stream.
+//! Merges the watches of nodes, pods, namespaces and disruption budgets into one stream.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -14,22 +14,22 @@ use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Client, ResourceExt};
 
-/// Longest pause between two tries to hear of it again.
+/// Maximum back-off for re-establishing a watch.
 pub(super) const AWAY_MAX: Duration = Duration::from_secs(4);
 
-/// Something about the cluster.
+/// A change in the cluster.
 pub(super) enum Heard {
-    /// There is such a node, or it has changed.
+    /// A node was added or changed.
     Node(Box<Node>),
-    /// A node is gone, by name.
+    /// The node with this name was deleted.
     NodeGone(String),
-    /// There is such a pod, or it has changed.
+    /// A pod was added or changed.
     Pod(Box<Pod>),
-    /// A pod is gone, by uid.
+    /// The pod with this uid was deleted.
     PodGone(String),
     /// Labels of a namespace.
     Namespace(String, Labels),
-    /// All budgets of disruption there are.
+    /// The current list of all disruption budgets.
     Budgets(Vec<PodDisruptionBudget>),
 }
 
@@ -41,7 +41,7 @@ enum Raw {
     Failed(watcher::Error),
 }
 
-/// What a watch has told of, to know after a new list what is gone.
+/// The objects that a watch has reported, for detecting deletions after a relist.
 #[derive(Default)]
 struct Known {
     is_listed: bool,
@@ -55,7 +55,7 @@ pub(super) struct Watches {
     pods: Known,
     namespaces: Known,
     budgets: BTreeMap<String, PodDisruptionBudget>,
-    /// Heard of, and not yet taken.
+    /// Changes that were received but not consumed yet.
     heard: VecDeque<Heard>,
     away: bool,
 }
@@ -72,12 +72,13 @@ impl Watches {
         Self { events, nodes, pods, namespaces, budgets, heard, away: false }
     }
 
-    /// Whether everything has been listed once: before that nothing can be decided.
+    /// Returns `true` once nodes, pods and namespaces have all been listed. No decision may be made before
+    /// that.
     pub(super) fn know_all(&self) -> bool {
         [&self.nodes, &self.pods, &self.namespaces].into_iter().all(|known| known.is_listed)
     }
 
-    /// The next thing. May be dropped while it waits.
+    /// Waits for the next change. Cancel safe.
     pub(super) async fn next(&mut self) -> Heard {
         loop {
             if let Some(heard) = self.heard.pop_front() {
@@ -85,13 +86,13 @@ impl Watches {
             }
             match self.events.next().await {
                 Some(raw) => self.take(raw),
-                // Watches do not end.
+                // Watch streams never end.
                 None => std::future::pending().await,
             }
         }
     }
 
-    /// The next thing, if it is there already.
+    /// Returns the next change if one is available without waiting.
     pub(super) fn ready(&mut self) -> Option<Heard> {
         self.next().now_or_never()
     }

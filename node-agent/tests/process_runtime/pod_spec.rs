@@ -1,4 +1,4 @@
-//! Variables, volumes and users of a pod spec, for real processes.
+//! Tests of a pod spec's variables, volumes and users with real processes.
 
 use std::fs;
 use std::path::PathBuf;
@@ -155,7 +155,7 @@ async fn container_and_its_probe_run_as_their_user_who_can_leave_a_checkpoint() 
         return assert!(wait_for_unready(&mut events, &replica("web")).await.contains("agent is not root"));
     }
     if probe_namespaces().is_err() {
-        // Its shim would have to be a program that this user may run.
+        // Skipped: the other user would need permission to execute the shim.
         return;
     }
     runtime.start(workload).await.unwrap();

@@ -1,4 +1,4 @@
-//! Probes of real processes, against servers of these tests.
+//! Tests of probes with real processes, against servers that the tests start.
 
 use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -22,7 +22,7 @@ fn probed(field: &str, mut probe: Value, script: &str) -> Workload {
     of_pod("web", &json!({"restartPolicy": "OnFailure", "containers": [container]}))
 }
 
-/// Not ready, ready, not ready, as `set_well` says.
+/// Checks that readiness goes from unready to ready and back, as `set_well` changes the probe's target.
 async fn readiness_follows(probe: Value, failure: &str, set_well: impl Fn(bool)) {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
@@ -102,7 +102,7 @@ async fn readiness_follows_a_page_behind_any_certificate() {
 
 #[tokio::test]
 async fn readiness_follows_a_port() {
-    // The port stays ours, and is refused while nobody listens.
+    // The port stays bound, and refuses connections while the socket is not listening.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.set_reuseport(true).unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();

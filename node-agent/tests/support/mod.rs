@@ -1,6 +1,6 @@
-//! What the tests of the process runtime share: a node of its own in a temporary folder.
+//! Shared helpers for the process runtime's tests. Each test gets its own node in a temporary folder.
 
-// Each test file uses a part of it, as a module of its own.
+// Each test file includes this as its own module and uses only part of it.
 #![allow(clippy::unwrap_used, dead_code, unreachable_pub, missing_docs)]
 
 use std::ffi::OsString;
@@ -19,10 +19,11 @@ use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, RestartPolicy, W
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc;
 
-/// Long enough for the slowest machine: reached only when the awaited thing never happens.
+/// Timeout that is long enough for the slowest machine. It is reached only if the awaited event never
+/// happens.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A node: its state folder, and the promise that nothing of it outlives the test.
+/// A test node with its own state folder. Dropping it kills all its processes.
 pub struct Node {
     pub folder: tempfile::TempDir,
 }
@@ -42,13 +43,13 @@ impl Node {
         ProcessRuntime::connect(self.options()).await.unwrap()
     }
 
-    /// Processes of the guard of this node.
+    /// Returns the guard processes of this node.
     pub fn guards(&self) -> Vec<Pid> {
         let folder = self.folder.path().as_os_str().as_encoded_bytes();
         processes("cmdline", |args| args.contains(&b"--state".as_slice()) && args.contains(&folder))
     }
 
-    /// Processes that carry the mark of this node, whoever their parent is.
+    /// Returns all processes with this node's mark, regardless of their parent.
     pub fn processes(&self) -> Vec<Pid> {
         let Ok(mark) = fs::read_to_string(self.folder.path().join("guard.id")) else { return Vec::new() };
         let mark = format!("CODECO_GUARD={mark}");
@@ -64,7 +65,8 @@ impl Node {
 }
 
 impl Drop for Node {
-    /// Twice nothing in a row: a process may be between two programs, where it carries no mark.
+    /// Kills processes until two consecutive scans find none, because a process briefly has no mark during
+    /// `exec`.
     fn drop(&mut self) {
         let mut clean_looks = 0;
         while clean_looks < 2 {
@@ -108,7 +110,8 @@ pub fn token(attempt: u64) -> Token {
     Token { attempt: Attempt(attempt), ..Token::default() }
 }
 
-/// A replica of one container that runs a shell script; autonomous, never started again, no grace.
+/// Builds a replica with one container that runs a shell script. It is autonomous, is never restarted and has
+/// no grace period.
 pub fn script(service: &str, text: &str) -> Workload {
     let container = ContainerSpec {
         name: "main".into(),
@@ -137,7 +140,7 @@ pub fn script(service: &str, text: &str) -> Workload {
     }
 }
 
-/// A replica made of a pod spec, as a home makes it.
+/// Builds a replica from a pod spec, as a home does.
 pub fn of_pod(service: &str, pod: &serde_json::Value) -> Workload {
     let manifest = serde_json::json!({
         "apiVersion": codeco_protocol::api::API_VERSION, "kind": "CodecoApp", "metadata": {"name": "trial"},
@@ -148,10 +151,10 @@ pub fn of_pod(service: &str, pod: &serde_json::Value) -> Workload {
     Workload { replica: replica(service), token: token(1), spec }
 }
 
-/// Runs until it is killed, with a child of its own.
+/// A script that has a child process and runs until it is killed.
 pub const FOREVER: &str = "sleep 1000 & sleep 1000";
 
-/// The next event that `wanted` picks; fails if the runtime ends or nothing comes.
+/// Waits for the next event that matches `wanted`. Panics on timeout, or if the runtime ends.
 pub async fn wait_for(events: &mut Events, wanted: impl Fn(&RuntimeEvent) -> bool) -> RuntimeEvent {
     let search = async {
         loop {
@@ -168,7 +171,7 @@ pub async fn wait_for_kind(events: &mut Events, of: &ReplicaId, kind: &RuntimeEv
     wait_for(events, |event| event.replica == *of && event.kind == *kind).await;
 }
 
-/// Why a replica is not ready, as it is told next.
+/// Waits for the replica's next `Unready` event and returns its message.
 pub async fn wait_for_unready(events: &mut Events, of: &ReplicaId) -> String {
     loop {
         if let RuntimeEventKind::Unready { message } =
@@ -187,7 +190,7 @@ pub async fn within<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, what).await.expect("it happens within a minute")
 }
 
-/// For what gives no event: looks again and again, and fails only when it never comes true.
+/// Polls a condition that has no event. Panics if it is still false at the timeout.
 pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let look = async {
         while !holds() {

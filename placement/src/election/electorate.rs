@@ -1,26 +1,26 @@
-//! Who votes: a versioned list that changes by one voter at a time.
+//! The electorate: a versioned set of voters that changes by one voter at a time.
 //!
-//! Any majority before such a change meets any majority after it, so two leads cannot be chosen by disjoint majorities
-//! (Ongaro, «Consensus: Bridging Theory and Practice», 2014, §4.1).
+//! Any majority before such a change overlaps any majority after it, so disjoint majorities cannot elect two
+//! leads (Ongaro, «Consensus: Bridging Theory and Practice», 2014, §4.1).
 
 use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::{Incarnation, MemberId};
 
-/// Most voters of one cluster.
+/// Maximum number of voters in a cluster.
 pub const VOTERS_MAX: usize = 5;
 
-/// A voter: a member in one life of its journal.
+/// A voter: a member with one incarnation of its journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Voter {
     /// The member.
     pub member: MemberId,
-    /// The life of its journal in which it was admitted.
+    /// The incarnation with which it was admitted.
     pub incarnation: Incarnation,
 }
 
-/// What a voter may do.
+/// The role of a voter in the electorate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Role {
     /// Votes, keeps records, may lead.
@@ -29,24 +29,24 @@ pub enum Role {
     Witness,
 }
 
-/// Why an electorate cannot be changed in that way.
+/// The reason a change of the electorate is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ElectorateError {
-    /// The member votes already, perhaps in an earlier life: that one must be removed first.
+    /// The member is already a voter, perhaps with an earlier incarnation, which must be removed first.
     #[error("member {} votes already; remove its earlier life first", .0.0)]
     AlreadyVotes(MemberId),
     /// The voter is not in the electorate.
     #[error("member {} does not vote in that life of its journal", .0.member.0)]
     NoVoter(Voter),
-    /// It has as many voters as are allowed.
+    /// The electorate already has the maximum number of voters.
     #[error("the electorate has {VOTERS_MAX} voters already; remove one first")]
     Full,
-    /// Nobody in it could lead.
+    /// No remaining voter could lead.
     #[error("the electorate would have no voter that may lead; add another first")]
     NobodyLeads,
 }
 
-/// See the module.
+/// The versioned set of a cluster's voters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Electorate {
     version: u64,
@@ -60,19 +60,21 @@ impl Electorate {
         Self { version: 1, voters: BTreeMap::from([(voter, Role::Member)]) }
     }
 
-    /// One voter, under a version above every one known: what an operator imposes when a majority is lost for good.
+    /// Creates an electorate of one voter with a version greater than `above`. An operator imposes it when a
+    /// majority is permanently lost.
     #[must_use]
     pub fn imposed(voter: Voter, above: u64) -> Self {
         Self { version: above.saturating_add(1), voters: BTreeMap::from([(voter, Role::Member)]) }
     }
 
-    /// As told: see [`Electorate::is_sound`].
+    /// Creates an electorate from received data, without validation: see [`Electorate::is_sound`].
     #[must_use]
     pub fn told(version: u64, voters: impl IntoIterator<Item = (Voter, Role)>) -> Self {
         Self { version, voters: voters.into_iter().collect() }
     }
 
-    /// Whether it could have come about by the changes below: what comes from a disk or a wire may not.
+    /// Returns `true` if valid changes could have produced this electorate. One read from disk or the network
+    /// may be invalid.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let mut members: Vec<MemberId> = self.voters.keys().map(|voter| voter.member).collect();
@@ -82,19 +84,19 @@ impl Electorate {
             && self.voters.values().any(|role| *role == Role::Member)
     }
 
-    /// The voter that a member is, in whatever life.
+    /// Returns the voter entry of `member`, with any incarnation.
     #[must_use]
     pub fn voter_of(&self, member: MemberId) -> Option<Voter> {
         self.voters.keys().find(|voter| voter.member == member).copied()
     }
 
-    /// How many voters there are.
+    /// The number of voters.
     #[must_use]
     pub fn size(&self) -> usize {
         self.voters.len()
     }
 
-    /// With one voter more.
+    /// Returns the next version, with `voter` added.
     ///
     /// # Errors
     /// [`ElectorateError::AlreadyVotes`], [`ElectorateError::Full`].
@@ -110,7 +112,7 @@ impl Electorate {
         Ok(next)
     }
 
-    /// With one voter less.
+    /// Returns the next version, with `voter` removed.
     ///
     /// # Errors
     /// [`ElectorateError::NoVoter`], [`ElectorateError::NobodyLeads`].
@@ -129,7 +131,7 @@ impl Electorate {
         Self { version: self.version.saturating_add(1), voters: self.voters.clone() }
     }
 
-    /// Grows with every change.
+    /// The version, which increases with every change.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version
@@ -140,25 +142,25 @@ impl Electorate {
         self.voters.iter().map(|(voter, role)| (*voter, *role))
     }
 
-    /// Whether that life of that member votes.
+    /// Returns `true` if this incarnation of the member is a voter.
     #[must_use]
     pub fn contains(&self, voter: Voter) -> bool {
         self.voters.contains_key(&voter)
     }
 
-    /// Whether it may lead.
+    /// Returns `true` if `voter` may become the lead.
     #[must_use]
     pub fn may_lead(&self, voter: Voter) -> bool {
         self.voters.get(&voter) == Some(&Role::Member)
     }
 
-    /// How many voters are a majority; both of two.
+    /// The number of voters in a majority. With two voters, both are needed.
     #[must_use]
     pub fn majority(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 
-    /// The highest value that a majority has reached, or `None` if too few have any.
+    /// Returns the highest value that a majority has reached, or `None` if too few voters have a value.
     pub fn reached<T: Ord>(&self, value: impl Fn(Voter) -> Option<T>) -> Option<T> {
         let mut values: Vec<T> = self.voters.keys().filter_map(|voter| value(*voter)).collect();
         values.sort_unstable_by(|a, b| b.cmp(a));
@@ -179,7 +181,7 @@ mod tests {
         Electorate { version: 1, voters }
     }
 
-    /// Whether some majority of one shares no voter with some majority of the other.
+    /// Returns `true` if some majority of `a` shares no voter with some majority of `b`.
     fn can_be_disjoint(a: &Electorate, b: &Electorate) -> bool {
         let wins = |electorate: &Electorate, votes: u32| {
             electorate.reached(|v| (votes & (1 << v.member.0) != 0).then_some(())).is_some()

@@ -1,14 +1,17 @@
-//! Who may lead: the rules of the election by majority lease.
+//! Election of the lead by majority lease.
 //!
-//! Small rules, as those of a replica are, so that they can be searched exhaustively: [`electorate`] (who votes, and
-//! how that changes), [`voter`] (what one voter promises), [`office`] (what a candidate, later lead, may conclude from
-//! the answers). It is Raft (Ongaro and Ousterhout, USENIX ATC 2014) without reconciliation of logs: a lead begins its
-//! term by installing its whole snapshot at each voter and appends in order after that. Every vote is also a lease
-//! (Gray and Cheriton, SOSP 1989): a voter binds itself from when it answered, the lead counts from when it asked.
+//! Like the rules for a replica, these rules are small enough to be model-checked exhaustively:
+//! [`electorate`] (the set of voters and its changes), [`voter`] (a voter's promises) and [`office`] (the
+//! conclusions a candidate or lead may draw from the answers).
 //!
-//! A voter is a member in one life of its journal ([`electorate::Voter`]). One that lost its disk is therefore no voter
-//! until a lead replaces it, one change at a time: what it had promised and stored is never counted twice. One that
-//! restarts with its journal has lost only its clock's reading, and sits out one lease.
+//! The protocol is Raft (Ongaro and Ousterhout, USENIX ATC 2014) without log reconciliation: a lead begins
+//! its term by installing its whole snapshot on each voter, and then appends in order. Every vote is also a
+//! lease (Gray and Cheriton, SOSP 1989): the voter counts from when it answered, the lead from when it asked.
+//!
+//! A voter is a member with one incarnation of its journal ([`electorate::Voter`]). A member that lost its
+//! disk is therefore not a voter until a lead replaces its old incarnation, one change at a time, so its
+//! earlier votes and records are never counted twice. A member that restarts with its journal has lost only
+//! its timers, and waits out one lease before it votes for another lead.
 
 pub mod elector;
 pub mod electorate;

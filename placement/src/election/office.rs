@@ -1,4 +1,5 @@
-//! What a candidate, and later lead, may conclude from the voters' answers.
+//! Quorum tracking: derives the lease and the commit position of a candidate or lead from the voters'
+//! answers.
 
 use std::collections::BTreeMap;
 
@@ -9,35 +10,38 @@ use super::super::lease::NodeLease;
 use super::electorate::{Electorate, ElectorateError, Voter};
 use super::voter::Position;
 
-/// Why the electorate cannot be changed now.
+/// The reason the electorate cannot be changed now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ChangeError {
-    /// The snapshot of this term, or the change before, is not yet on a majority.
+    /// A majority has not yet stored this term's snapshot or the previous change.
     #[error("the change before is not yet on a majority of the voters; try again")]
     Unsettled,
-    /// The change itself is wrong.
+    /// The change itself is invalid.
     #[error(transparent)]
     Electorate(#[from] ElectorateError),
 }
 
-/// One term in office, or the attempt at it. Gone when the process ends: the next life takes another term.
+/// The voters' leases and stored positions for one term or candidacy. It is not persisted: a restarted
+/// process uses a new term.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Office {
     term: Term,
     electorate: Electorate,
     leases: BTreeMap<Voter, NodeLease>,
     stored: BTreeMap<Voter, u64>,
-    /// Sequence of the last record, zero being the snapshot.
+    /// Sequence number of the last record; zero is the snapshot.
     last: u64,
-    /// Sequence of the last change of the electorate in this term; zero is the snapshot, which contains it.
+    /// Sequence number of this term's last membership change; zero if the electorate is still that of the
+    /// snapshot.
     changed_at: u64,
-    /// The voter that the last change of this term has added.
+    /// The voter added by this term's last membership change.
     newcomer: Option<Voter>,
     first_nonce: u64,
 }
 
 impl Office {
-    /// A candidate. `first_nonce` must differ between lives of the process and between terms.
+    /// Creates the tracker for a candidate. `first_nonce` must differ between lives of the process and
+    /// between terms.
     #[must_use]
     pub fn new(term: Term, electorate: Electorate, first_nonce: u64) -> Self {
         Self {
@@ -52,17 +56,17 @@ impl Office {
         }
     }
 
-    /// Notes that a voter is asked now; returns the nonce its answer must carry.
+    /// Records a request sent to `voter` now. Returns the nonce that its answer must carry.
     pub fn ask(&mut self, now: BootTime, voter: Voter) -> u64 {
         self.leases.entry(voter).or_insert_with(|| NodeLease::new(self.first_nonce)).ask(now)
     }
 
-    /// Takes a vote or renewal. Returns `false` if it answers no request.
+    /// Handles a vote or lease renewal. Returns `false` if it matches no request.
     pub fn granted(&mut self, voter: Voter, nonce: u64, duration: Micros) -> bool {
         self.leases.get_mut(&voter).is_some_and(|lease| lease.granted(nonce, duration))
     }
 
-    /// Notes how far a voter says its records go. Of another term it says nothing here.
+    /// Records the position that a voter reports as stored. Positions of other terms are ignored.
     pub fn stored(&mut self, voter: Voter, at: Position) {
         if at.term == self.term && at.sequence <= self.last {
             let stored = self.stored.entry(voter).or_insert(at.sequence);
@@ -70,34 +74,37 @@ impl Office {
         }
     }
 
-    /// Until when this term may act: what a majority of the present electorate has granted, counted from the asking.
+    /// Returns the end of the lease granted by a majority of the current electorate, counted from when the
+    /// requests were sent.
     #[must_use]
     pub fn lease_until(&self) -> BootTime {
         self.electorate.reached(|voter| self.leases.get(&voter).map(NodeLease::until)).unwrap_or(BootTime(0))
     }
 
-    /// How far the records are on a majority, if the snapshot is.
+    /// Returns the highest sequence number stored by a majority, or `None` until a majority has the snapshot.
     #[must_use]
     pub fn committed(&self) -> Option<u64> {
         self.electorate.reached(|voter| self.stored.get(&voter).copied())
     }
 
-    /// Whether what was committed may have effects: the lease is looked at after the answer that is acted on.
+    /// Returns `true` if committed records may take effect now. Call this after receiving the answer that is
+    /// acted on.
     #[must_use]
     pub fn may_act(&self, now: BootTime) -> bool {
         now < self.lease_until() && self.committed().is_some()
     }
 
-    /// Where the next record goes.
+    /// Assigns the position of the next record.
     pub fn append(&mut self) -> Position {
         self.last = self.last.saturating_add(1);
         Position { term: self.term, sequence: self.last }
     }
 
-    /// Puts a change of the electorate in force; it counts from now on, and its record is the next.
+    /// Applies a membership change, which takes effect immediately. Returns the position for its record.
     ///
     /// # Errors
-    /// [`ChangeError::Unsettled`] while the one before is not on a majority; [`ChangeError::Electorate`].
+    /// [`ChangeError::Unsettled`] until a majority has stored the previous change;
+    /// [`ChangeError::Electorate`] if the change is invalid.
     pub fn change(
         &mut self,
         change: impl FnOnce(&Electorate) -> Result<Electorate, ElectorateError>,
@@ -109,10 +116,10 @@ impl Office {
         Ok(self.put_in_force(next))
     }
 
-    /// Removes the voter that the last change of this term has added, if it added one.
+    /// Removes the voter added by this term's last membership change, if it added one.
     ///
-    /// That change need not be on a majority: the electorate before it was, so every candidate goes by one of these two,
-    /// and their majorities meet.
+    /// That change need not be committed. The electorate before it was, so every candidate uses one of these
+    /// two, and their majorities overlap.
     pub fn take_back(&mut self) -> Option<(Voter, Position)> {
         let newcomer = self.newcomer?;
         let before = self.electorate.without(newcomer).ok()?;
@@ -127,25 +134,25 @@ impl Office {
         at
     }
 
-    /// Where the last record went.
+    /// The position of the last record.
     #[must_use]
     pub fn last(&self) -> Position {
         Position { term: self.term, sequence: self.last }
     }
 
-    /// Until when one voter, or a member that is to become one, has granted.
+    /// Returns the end of the lease granted by one voter or learner.
     #[must_use]
     pub fn granted_until(&self, voter: Voter) -> BootTime {
         self.leases.get(&voter).map_or(BootTime(0), NodeLease::until)
     }
 
-    /// How far one voter, or a member that is to become one, has stored this term's records.
+    /// Returns the sequence number up to which one voter or learner has stored this term's records.
     #[must_use]
     pub fn stored_by(&self, voter: Voter) -> Option<u64> {
         self.stored.get(&voter).copied()
     }
 
-    /// Forgets what is known of one that does not vote.
+    /// Drops the state kept for `voter`, unless it is in the electorate.
     pub fn forget(&mut self, voter: Voter) {
         if !self.electorate.contains(voter) {
             self.leases.remove(&voter);
@@ -159,7 +166,7 @@ impl Office {
         self.term
     }
 
-    /// Who votes.
+    /// The current electorate.
     #[must_use]
     pub fn electorate(&self) -> &Electorate {
         &self.electorate

@@ -1,7 +1,9 @@
-//! What one voter promises: one lead at a time, no lead that knows less, no record of an older term.
+//! A voter's promises: it supports one lead at a time, rejects candidates with older records, and rejects
+//! records of older terms.
 //!
-//! Contract for the shell: [`Ballot::promised`] and [`Ballot::last`] are on disk before any answer that follows from
-//! them leaves. [`Ballot::bound_until`] is not kept: a voter that restarts sits out one lease instead.
+//! Contract for the shell: [`Ballot::promised`] and [`Ballot::last`] must be on disk before any answer that
+//! depends on them is sent. [`Ballot::bound_until`] is not persisted: a voter that restarts waits out one
+//! lease instead.
 
 pub use codeco_protocol::election::Position;
 use codeco_protocol::ids::MemberId;
@@ -10,25 +12,25 @@ use codeco_protocol::units::BootTime;
 
 use super::super::lease::LeaseConfig;
 
-/// Why a voter refuses.
+/// The reason a voter refuses a vote or a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Refusal {
     /// It has promised a later term.
     OldTerm(Term),
     /// Its records are newer than the candidate's.
     Behind(Position),
-    /// Another lead's lease has not surely ended.
+    /// The lease granted to another lead may still be valid.
     Bound {
-        /// Whom it is bound to.
+        /// The lead that holds the lease.
         to: MemberId,
-        /// Until when, on its own clock.
+        /// The end of the lease, on the voter's clock.
         until: BootTime,
     },
     /// The record before this one is missing.
     Gap(Position),
 }
 
-/// See the module.
+/// A voter's state: the term it voted for, the position of its last record, and the lease it has granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Ballot {
     promised: Term,
@@ -43,28 +45,29 @@ impl Ballot {
         Self { promised: Term::default(), last: Position::default(), bound_until: BootTime(0) }
     }
 
-    /// A voter that restarts with its journal. It does not know when it last answered, so it takes that for just now.
+    /// Restores a voter from its journal. The time of its last vote is unknown, so it assumes that it has
+    /// just voted.
     #[must_use]
     pub fn recovered(promised: Term, last: Position, now: BootTime, lease: &LeaseConfig) -> Self {
         let bound_until = if promised == Term::default() { BootTime(0) } else { now + lease.wait_out() };
         Self { promised, last, bound_until }
     }
 
-    /// Whether it would vote: asked before a candidate raises its term, so that one that returns from a cut deposes
-    /// no healthy lead.
+    /// Checks whether this voter would grant a vote (Raft's pre-vote). A candidate asks before it raises its
+    /// term, so that a member returning from a partition does not depose a healthy lead.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason the vote would be refused.
     pub fn would_grant(&self, now: BootTime, term: Term, last: Position) -> Result<(), Refusal> {
-        // One lead for each number, whoever owns the term: the tokens that workloads are given do not name it, and two copies
-        // would have the same.
+        // Only one lead per term number, regardless of the owner. The tokens given to workloads omit the
+        // owner, so two copies could otherwise get the same token.
         if term != self.promised && term.number <= self.promised.number {
             return Err(Refusal::OldTerm(self.promised));
         }
         if last < self.last {
             return Err(Refusal::Behind(self.last));
         }
-        // Whom it is bound to may take a new term at once: its earlier life in office has ended.
+        // The lead that holds the lease may start a new term at once, because its previous term has ended.
         if now < self.bound_until && term.owner != self.promised.owner {
             return Err(Refusal::Bound { to: self.promised.owner, until: self.bound_until });
         }
@@ -74,7 +77,7 @@ impl Ballot {
     /// Votes for a term, or renews its lease.
     ///
     /// # Errors
-    /// As [`Ballot::would_grant`]; nothing has changed then.
+    /// As for [`Ballot::would_grant`]. The state is unchanged on error.
     pub fn grant(
         &mut self,
         now: BootTime,
@@ -88,19 +91,20 @@ impl Ballot {
         Ok(())
     }
 
-    /// The owner of the promised term, this voter itself, has left office for good: its vote binds to nothing any more.
+    /// Releases the lease if this voter granted it to itself. Call this after it has permanently stepped down
+    /// from that term.
     pub fn release(&mut self, own: MemberId) {
         if self.promised.owner == own {
             self.bound_until = BootTime(0);
         }
     }
 
-    /// Takes a record, or at sequence zero the snapshot, of the lead this voter has promised. A repeated one is
-    /// answered like the first.
+    /// Accepts the position of a record from the promised lead; sequence zero is the snapshot. A duplicate
+    /// succeeds like the original.
     ///
     /// # Errors
-    /// [`Refusal::OldTerm`] if a later term, or not yet this one, was promised; [`Refusal::Gap`] if the one before is
-    /// missing.
+    /// [`Refusal::OldTerm`] if the record is not of the promised term; [`Refusal::Gap`] if the previous
+    /// record is missing.
     pub fn take(&mut self, at: Position) -> Result<Position, Refusal> {
         if at.term != self.promised {
             return Err(Refusal::OldTerm(self.promised));
@@ -117,11 +121,11 @@ impl Ballot {
         Ok(self.last)
     }
 
-    /// Takes all records of the lead this voter has promised, up to `at`, in place of what it had. One that goes less
-    /// far than what is there changes nothing.
+    /// Accepts a snapshot from the promised lead, which replaces all records up to `at`. A snapshot that ends
+    /// before the stored records changes nothing.
     ///
     /// # Errors
-    /// [`Refusal::OldTerm`] if a later term, or not yet this one, was promised.
+    /// [`Refusal::OldTerm`] if the snapshot is not of the promised term.
     pub fn install(&mut self, at: Position) -> Result<Position, Refusal> {
         if at.term != self.promised {
             return Err(Refusal::OldTerm(self.promised));
@@ -136,13 +140,13 @@ impl Ballot {
         self.promised
     }
 
-    /// How far its records go.
+    /// The position of the last stored record.
     #[must_use]
     pub fn last(&self) -> Position {
         self.last
     }
 
-    /// Until when it votes for nobody but the owner of the promised term.
+    /// The time until which this voter votes only for the owner of the promised term.
     #[must_use]
     pub fn bound_until(&self) -> BootTime {
         self.bound_until

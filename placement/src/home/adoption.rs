@@ -1,14 +1,16 @@
-//! Adoption: a member that keeps a copy of an application becomes its home, where the home has been silent for too long.
+//! Adoption: a keeper becomes the home of an application whose home has been silent for too long.
 //!
-//! Who of those that keep a copy and are alive does it is agreed without a word, by rendezvous hashing (Thaler and
-//! Ravishankar, «Using name-based mappings to increase hit rates», IEEE/ACM Transactions on Networking 1998). Where views
-//! differ two may do it: the highest epoch stays home. Nothing that runs is touched: mandates keep their numbers and copies
-//! their tokens, and leads hear under the new epoch who speaks for them. A home that hears of a higher epoch gives up, and
-//! keeps a copy like others; mandates that its successor does not know of it takes back first, and copies that it has given
-//! to others it has dropped, because nobody may adopt an application from a copy that has been overtaken.
+//! The live keepers agree on the adopter without messages, by rendezvous hashing (Thaler and Ravishankar,
+//! «Using name-based mappings to increase hit rates», IEEE/ACM Transactions on Networking 1998). If their
+//! views differ, two may adopt; the one with the higher epoch stays home. Running copies are not affected:
+//! mandates keep their numbers, copies keep their tokens, and leads learn the new home from the new epoch.
 //!
-//! Only for applications without any fenced service: a home that is cut off, and not dead, goes on giving mandates to the
-//! clusters it reaches, so that a replica may run twice until both are heard.
+//! A home that learns of a higher epoch retires and becomes a keeper. It first recalls the mandates that its
+//! successor does not know. It also has its keepers drop their backups, because no member may adopt from a
+//! superseded backup.
+//!
+//! Only applications without fenced services can be adopted. A home that is partitioned but alive keeps
+//! giving mandates to the clusters it reaches, so a replica may run twice until the two homes reconnect.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,48 +22,48 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::{App, AppRecords, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord};
 
-/// Numbers of mandates that are left out at an adoption: those that the last home may have given after the copy.
+/// Number of mandate ids skipped at an adoption: the former home may have used them after its last backup.
 const MANDATES_LEFT_OUT: u64 = 1_000;
-/// Most copies that are remembered as dropped.
+/// Maximum number of dropped backups remembered.
 const DROPPED_MAX: usize = 10_000;
-/// How long a deletion waits for members to hear of it before people are told.
+/// Time that a deletion waits for acknowledgements before an event reports the wait.
 const TOLD_AFTER: Micros = Micros::from_secs(10);
 
-/// The other members, as this one knows them.
+/// This member's view of the other members.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Others {
     /// Members that are alive.
     pub alive: BTreeSet<MemberId>,
-    /// Applications that members which are alive speak for, or keep copies of, and under which epoch.
+    /// For each application, the live members that own it or store a backup, each with its epoch.
     pub keep: BTreeMap<AppUid, Vec<(MemberId, Epoch)>>,
-    /// Members that operators have removed for good.
+    /// Members that an operator has removed permanently.
     pub forgotten: BTreeSet<MemberId>,
-    /// The hubs among the living: operators have them take applications over.
+    /// The live hubs. An operator can have a hub take over an application.
     pub hubs: BTreeSet<MemberId>,
-    /// Applications that the living speak for.
+    /// Applications owned by live members.
     pub claims: Vec<super::Claim>,
 }
 
-/// What is remembered of others.
+/// State for tracking other members and their backups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Watching {
     pub(super) others: Others,
-    /// Homes of copies that are not alive, and since when.
+    /// Homes of stored backups that are not alive, each with the time it was first missed.
     silent: BTreeMap<MemberId, BootTime>,
-    /// Applications of which it was told that they are not adopted.
+    /// Applications for which a refused adoption has been reported.
     told: BTreeSet<AppUid>,
-    /// Deletions that only wait for members to hear of them: since when, and whether that was told.
+    /// Deletions that wait only for acknowledgements: the start of the wait, and `true` once it was reported.
     ends: BTreeMap<AppUid, (BootTime, bool)>,
-    /// Copies that their homes have had dropped, the last ones, so that one that comes late is not taken.
+    /// The backups most recently dropped at their home's request, so that a late `Keep` is ignored.
     dropped: VecDeque<(AppUid, Epoch)>,
 }
 
-/// Whether a copy's application may be adopted.
+/// The conditions for adopting an application from its backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Adoptable {
-    /// How long its home may be silent.
+    /// Time that the home may be silent before adoption; `None` disables adoption.
     pub after: Option<Micros>,
-    /// Whether one of its services is fenced.
+    /// True if one of the application's services is fenced.
     pub fenced: bool,
 }
 
@@ -72,7 +74,7 @@ impl Adoptable {
     }
 }
 
-/// A weight of a member for an application (SplitMix64's mixing, Steele et al., OOPSLA 2014).
+/// Returns a member's rendezvous weight for an application (SplitMix64's mixing, Steele et al., OOPSLA 2014).
 fn weight(app: AppUid, member: MemberId) -> u64 {
     let mut mixed = 0_u64;
     for part in [app.0, member.0] {
@@ -89,7 +91,7 @@ fn weight(app: AppUid, member: MemberId) -> u64 {
 }
 
 impl Home {
-    /// Others were looked at.
+    /// Updates the view of the other members, and tracks which homes are silent.
     pub(super) fn see_others(&mut self, now: BootTime, others: Others) {
         let homes: BTreeSet<MemberId> = self.copies.values().map(|copy| copy.epoch.owner).collect();
         let silent = &mut self.watching.silent;
@@ -97,14 +99,14 @@ impl Home {
         for home in homes.into_iter().filter(|home| !others.alive.contains(home)) {
             silent.entry(home).or_insert(now);
         }
-        // Of one that is silent again it is told again.
+        // Report the refusal again if a home returns and then falls silent again.
         let silent =
             |uid: &AppUid| self.copies.get(uid).is_some_and(|copy| silent.contains_key(&copy.epoch.owner));
         self.watching.told.retain(silent);
         self.watching.others = others;
     }
 
-    /// Adopts what is due here.
+    /// Adopts the applications whose home has been silent long enough, if this member is next in line.
     pub(super) fn adopt_orphans(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
         let mut refused = Vec::new();
@@ -136,7 +138,8 @@ impl Home {
         }
     }
 
-    /// Whether this member comes first of those that keep a copy and are alive; and nobody has adopted it.
+    /// Returns `true` if this member ranks first among the live keepers and no member has adopted the
+    /// application yet.
     fn is_next_home(&self, app: AppUid, epoch: Epoch) -> bool {
         let keep = self.watching.others.keep.get(&app).map_or(&[][..], Vec::as_slice);
         let own = weight(app, self.config.id);
@@ -145,9 +148,9 @@ impl Home {
         })
     }
 
-    /// The records of an application come from its home: if that is another one under a higher epoch, this one gives up.
+    /// Retires an own application if a backup shows that another home owns it under a higher epoch.
     pub(super) fn give_way(&mut self, app: AppUid, epoch: Epoch, records: &[u8], out: &mut Vec<HomeOutput>) {
-        // Only a keeper can have adopted it, and only a hub have taken it over.
+        // Only a keeper can adopt an application, and only a hub can take it over.
         let may = |own: &&App| {
             let adoptable = Adoptable::of(own);
             let known =
@@ -161,7 +164,7 @@ impl Home {
         let mut common: Vec<(ReplicaId, MandateId)> = Vec::new();
         for ((service, index), entry) in &theirs.replicas {
             let replica = ReplicaId { app, service: service.clone(), index: *index };
-            // The first mandate of a replica may have been given by both, each to another cluster.
+            // Both homes may have given a replica's first mandate, each to a different cluster.
             let own = own.replica(service, *index);
             let is_own = |held: &&HomeMandate| {
                 let mut all = own.into_iter().flat_map(|own| own.mandate.iter().chain(&own.lost));
@@ -174,16 +177,17 @@ impl Home {
         out.push(HomeOutput::Note(HomeNote::GaveUp(app, name, epoch)));
     }
 
-    /// Whether everybody who was given a copy under this home's epoch knows of the end of it: otherwise somebody who has
-    /// missed it could adopt what is deleted, or what another home speaks for by now. Those who were given one by the home
-    /// before are that home's to tell, so it is waited for too. Who was removed for good by an operator is not.
+    /// Returns `true` if every keeper under this home's epoch has acknowledged the deletion or retirement. A
+    /// keeper that missed it could adopt an application that is deleted or has another home. The former home
+    /// is awaited too, because it must notify its own keepers. Members that an operator has removed are not
+    /// awaited.
     pub(super) fn all_know_of_the_end(&self, app: &App) -> bool {
         self.who_does_not_know(app).next().is_none()
     }
 
     pub(super) fn who_does_not_know<'a>(&'a self, app: &'a App) -> impl Iterator<Item = MemberId> + 'a {
         let (forgotten, own) = (&self.watching.others.forgotten, self.config.id);
-        // One that only takes back has them drop what they keep; see `handle_copy`.
+        // A retired home waits until its keepers have dropped their backups; see `handle_backup_message`.
         let least = if app.retired { u64::MAX } else { app.kept.revision };
         let given = app.kept_by.iter().filter(|(_, epoch)| **epoch == app.epoch).map(|(member, _)| *member);
         let missing = move |member: &MemberId| {
@@ -195,7 +199,7 @@ impl Home {
             .chain(app.former.filter(|member| !app.taken_over && !forgotten.contains(member)))
     }
 
-    /// A home has its copy dropped.
+    /// Remembers that a backup was dropped at its home's request.
     pub(super) fn note_dropped(&mut self, app: AppUid, epoch: Epoch) {
         if self.was_dropped(app, epoch) {
             return;
@@ -211,7 +215,7 @@ impl Home {
         self.watching.dropped.iter().any(|(known, dropped)| *known == app && *dropped >= epoch)
     }
 
-    /// Says of a deletion for whom it waits.
+    /// Reports, once per deletion, the members whose acknowledgement it waits for.
     pub(super) fn tell_waiting_ends(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut waiting = BTreeMap::new();
         for (uid, app) in self.apps.iter().filter(|(_, app)| app.deleting && !app.retired) {
@@ -233,7 +237,7 @@ impl Home {
 
     pub(super) fn replay_adoption(&mut self, app: AppUid, epoch: Epoch, former: MemberId, records: &[u8]) {
         let Ok(AppRecords(records)) = wire::decode(records) else { return };
-        // They speak of that application alone, whoever has written them.
+        // The records come from another member, so check that they concern only this application.
         if !super::foreign::stand_for(app, &records) {
             return;
         }

@@ -11,23 +11,23 @@ use super::{
     APPS_MAX, App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, Scope, ServiceSpec,
 };
 
-/// What applying did.
+/// The result of applying a specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     /// The application.
     pub uid: AppUid,
-    /// Number of its specification.
+    /// Generation of the specification.
     pub generation: u64,
-    /// Whether it is new.
+    /// True if the application is new.
     pub created: bool,
-    /// Whether anything changed.
+    /// True if anything changed.
     pub changed: bool,
 }
 
-/// Why an application was not taken. Nothing was changed.
+/// The reason for rejecting a specification. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// It is being deleted.
+    /// The application is being deleted.
     #[error(
         "app {namespace}/{name} is still being deleted: not every cluster has given its replicas back; wait until \
          `codeco get apps` no longer lists it, then apply again"
@@ -38,17 +38,17 @@ pub enum ApplyError {
         /// Name.
         name: AppName,
     },
-    /// Its keepers are being asked.
+    /// The home is still checking its journal against the keepers' backups.
     #[error(
         "the home has just started, and asks the members that keep copies whether its journal is up to date"
     )]
     InDoubt,
-    /// The home is full.
+    /// The home has reached its maximum number of applications.
     #[error("this hub already speaks for {APPS_MAX} applications; delete some, or apply to another hub")]
     Full,
 }
 
-/// Why an application was not deleted.
+/// The application to delete is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("app {namespace}/{name} is not known here")]
 pub struct DeleteError {
@@ -59,11 +59,11 @@ pub struct DeleteError {
 }
 
 impl Home {
-    /// Takes a specification: a new application, or a newer number for a known one. Durable once the outputs' journal
-    /// records are.
+    /// Applies a specification: creates an application, or a new generation of an existing one. The change is
+    /// durable once the journal records in `out` are.
     ///
     /// # Errors
-    /// [`ApplyError`]; nothing has changed then.
+    /// [`ApplyError`]; in that case nothing has changed.
     pub fn apply(
         &mut self,
         now: BootTime,
@@ -74,7 +74,7 @@ impl Home {
         self.apply_renewing(now, wall, spec, &[], out)
     }
 
-    /// The same; the copies of the services in `renew` are replaced also where nothing about them has changed.
+    /// Like `apply`, but also replaces the copies of the services in `renew` even if they are unchanged.
     ///
     /// # Errors
     /// As [`Home::apply`].
@@ -111,7 +111,7 @@ impl Home {
             return Err(ApplyError::InDoubt);
         }
         spec.context.uid = uid;
-        // A cluster may run a later specification than a restored journal knows.
+        // A cluster may run a later generation than a restored journal has.
         let running = app.heard().into_iter().map(|(_, _, generation, ..)| generation).max();
         let generation =
             app.generation.max(running.filter(|number| *number < NUMBER_MAX).unwrap_or(0)).saturating_add(1);
@@ -130,7 +130,8 @@ impl Home {
         Ok(Applied { uid, generation, created: false, changed: true })
     }
 
-    /// Above the epochs of deleted applications also where the clock was set back: one of them may have had this name.
+    /// Returns the epoch for a new application. It exceeds those of deleted applications even if the clock
+    /// was set back, because one of them may have had the same name.
     fn first_epoch(&self, wall: WallTime) -> Epoch {
         let dated = Epoch::first(wall, self.config.id);
         let last = self.tombstones.iter().rfind(|(epoch, _)| epoch.owner == dated.owner);
@@ -144,10 +145,11 @@ impl Home {
         self.work(now, out);
     }
 
-    /// Asks for every mandate back. The application's record stays until the last has come.
+    /// Starts deleting an application by recalling all its mandates. It is removed once the last one has been
+    /// returned.
     ///
     /// # Errors
-    /// [`DeleteError`] if it is not known.
+    /// [`DeleteError`] if the application is unknown.
     pub fn delete(
         &mut self,
         now: BootTime,
@@ -173,7 +175,8 @@ impl Home {
         out.push(HomeOutput::Journal(record));
     }
 
-    /// Every wanted replica has an entry; entries nobody wants and nobody has go.
+    /// Adds an entry for every desired replica. For applications being deleted, removes the entries without a
+    /// mandate.
     pub(super) fn match_replicas(&mut self) {
         for app in self.apps.values_mut() {
             if app.deleting {
@@ -184,8 +187,8 @@ impl Home {
         }
     }
 
-    /// Fewer copies are wanted: the others are asked for, at a bounded pace, so that whoever has written a wrong number can
-    /// still take it back. A deletion cannot be taken back, so nothing is gained by holding it up.
+    /// Recalls the mandates of replicas that are no longer desired. Scaling down is rate-limited, so that a
+    /// user can still correct a wrong replica count. A deletion cannot be undone, so it is not rate-limited.
     pub(super) fn recall_what_is_unwanted(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut unwanted = Vec::new();
         for (uid, app) in self.apps.range(scope) {
@@ -194,7 +197,7 @@ impl Home {
                 let is_unwanted = |held: &&HomeMandate| {
                     !app.wants(service, *index)
                         || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
-                        // A finished job needs no other cluster to leave this one.
+                        // A finished job can leave a drained cluster without finding another one.
                         || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
                 };
                 for held in held.filter(|held| !held.recalling).filter(is_unwanted) {
@@ -245,7 +248,7 @@ impl App {
         }
     }
 
-    /// Whether the specification asks for that copy.
+    /// Returns `true` if the specification asks for this replica.
     #[must_use]
     pub fn wants(&self, service: &ServiceName, index: u32) -> bool {
         let is_pinned = || self.replica(service, index).is_some_and(|entry| entry.pin.is_some());
@@ -256,13 +259,14 @@ impl App {
         self.spec.services.iter().find(|service| service.name == *name)
     }
 
-    /// Of a service's specification.
+    /// Returns the generation of a service's specification.
     pub(super) fn generation_of(&self, service: &ServiceName) -> Option<u64> {
         self.service(service).map(|service| service.spec.generation)
     }
 }
 
-/// A service that did not change keeps its number, so that its copies run on.
+/// Assigns each service its generation. An unchanged service keeps the old one, so that its copies keep
+/// running.
 pub(super) fn number_services(app: &App, spec: &mut AppSpec, generation: u64) {
     let services = spec.services.clone();
     for service in &mut spec.services {
@@ -290,12 +294,12 @@ pub(super) fn number_services(app: &App, spec: &mut AppSpec, generation: u64) {
     }
 }
 
-/// What the ASSURED channels of a service ask for: what is reserved for its copies when they are placed.
+/// Returns a service's ASSURED channels, which determine the reservations made when its copies are placed.
 fn reservations<'a>(channels: &'a [ChannelSpec], service: &'a ServiceName) -> Vec<&'a ChannelSpec> {
     channels.iter().filter(|c| c.assured && (c.from == *service || c.to == *service)).collect()
 }
 
-/// The ends of its channels that a copy is told of when it starts.
+/// Returns the receivers of a service's channels, which a copy is given at its start.
 fn receivers<'a>(channels: &'a [ChannelSpec], service: &ServiceName) -> Vec<(&'a ServiceName, Option<u16>)> {
     channels
         .iter()

@@ -1,8 +1,8 @@
-//! Asking clusters for bids, and choosing among them.
+//! Requests bids from clusters and chooses among them.
 //!
-//! Summaries are stale, so they only filter and weigh whom to ask: a random sample, weighted by free share, because
-//! everybody asking the stale best makes refusals explode (Mitzenmacher, «How useful is old information?», 2000).
-//! Live bids decide.
+//! Cluster summaries are stale, so they only select the clusters to ask, and live bids decide. The selection
+//! is a random sample weighted by free share: if every home asked the cluster that looks best, refusals would
+//! explode (Mitzenmacher, «How useful is old information?», 2000).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,12 +21,13 @@ use crate::delay::Delay;
 use crate::feasibility;
 use crate::score::{self, Partner, Ranking, Site, Weighing};
 
-/// Time before a replica that no cluster can take is tried again, in the end.
+/// Maximum retry delay for a replica that no cluster can take.
 const RETRY: Micros = Micros::from_secs(1);
-/// And at first: what it waits for is often under way, such as the place of its peers or the first measurement of a
-/// link. Doubles with each try.
+/// Initial retry delay; doubles with each try. It is short because the replica often waits for something
+/// imminent, such as the placement of its peers or the first measurement of a link.
 const RETRY_FIRST: Micros = Micros(RETRY.0 / 20);
-/// How long those of a higher class may keep others waiting: some of them may find no room, and ask again and again.
+/// Maximum time that higher-priority applications may delay others; they may find no room and retry
+/// indefinitely.
 const HELD_BACK_MAX: Micros = Micros::from_secs(5);
 
 /// One round of bids for an application.
@@ -47,7 +48,7 @@ impl Home {
         if !self.apps.range(scope).any(|(_, app)| is_due(app)) && !self.apps.values().any(waits) {
             return;
         }
-        // Whoever asks, those of a higher class come first.
+        // Higher-priority applications go first, whichever application triggered this round.
         let Some(lowest) = self.apps.values().filter(|app| is_due(app)).map(App::priority).min() else {
             return;
         };
@@ -60,7 +61,7 @@ impl Home {
             .collect();
         due.sort_unstable();
         for (priority, uid) in due {
-            // Where there is not room for all, those of a higher class come first.
+            // If there is not enough room for all, higher-priority applications get it.
             let first = self.apps.values().any(|app| app.bidding.is_some() && app.priority() > priority.0);
             let Some(app) = self.apps.get_mut(&uid) else { continue };
             if !first || now.since(*app.held_back.get_or_insert(now)) >= HELD_BACK_MAX {
@@ -70,8 +71,8 @@ impl Home {
         }
     }
 
-    /// Replicas of a higher class than `lowest` that wait for room ask (again) before those of a lower one, at most four
-    /// times in the usual pause.
+    /// Brings forward the retries of waiting replicas with a priority above `lowest`, so that they ask first.
+    /// A replica asks at most four times per `RETRY`.
     fn pull_forward(&mut self, now: BootTime, lowest: Priority) {
         for app in self.apps.values_mut().filter(|app| app.priority() > lowest) {
             for replica in app.replicas.values_mut() {
@@ -89,7 +90,7 @@ impl Home {
         let known = self.clusters.len();
         let Some(app) = self.apps.get(&uid) else { return };
         let (mut wanted, mut early) = (Vec::new(), Vec::new());
-        // A lead answers no larger request.
+        // A lead does not answer larger requests.
         for key in self.due(app, now).take(REPLICAS_PER_APP_MAX as usize) {
             match self.too_early(now, app, key) {
                 Some(why) => early.push((key.clone(), why)),
@@ -144,7 +145,7 @@ impl Home {
         }
     }
 
-    /// The reason for which no bids are asked for a replica yet.
+    /// Returns the reason why bids cannot be requested for a replica yet, if any.
     fn too_early(&self, now: BootTime, app: &App, key: &(ServiceName, u32)) -> Option<String> {
         let is_reachable = |name: &ClusterName| self.clusters.get(name).is_some_and(|facts| facts.reachable);
         if let Some(pin) = app.pin(key).filter(|pin| !is_reachable(&pin.cluster)) {
@@ -156,7 +157,7 @@ impl Home {
         }
     }
 
-    /// Replicas that want a cluster now, or another one.
+    /// Returns the replicas that now need a cluster, or need to move to another one.
     fn due<'a>(&'a self, app: &'a App, now: BootTime) -> impl Iterator<Item = &'a (ServiceName, u32)> {
         app.replicas
             .iter()
@@ -170,7 +171,8 @@ impl Home {
             .map(|(key, _)| key)
     }
 
-    /// The clusters that replicas are pinned to, and a sample for the others.
+    /// Returns the clusters to ask: those that replicas are pinned to, plus a sample for the unpinned
+    /// replicas.
     pub(super) fn bidders(&self, app: &App, keys: &[(ServiceName, u32)], request: u64) -> Vec<ClusterFacts> {
         let mut pinned: BTreeSet<&ClusterName> =
             keys.iter().filter_map(|key| Some(&app.pin(key)?.cluster)).collect();
@@ -232,7 +234,7 @@ impl Home {
         }
     }
 
-    /// Decides every round that is complete or out of time.
+    /// Decides every round that is complete or has timed out.
     pub(super) fn decide_bids(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let ripe: Vec<AppUid> = self
             .apps
@@ -287,7 +289,7 @@ impl Home {
             let reason = feasibility::sentence(&demand.resources, &found);
             entry.pause = Micros(entry.pause.0 * 2).clamp(RETRY_FIRST, RETRY);
             entry.next_try = now + entry.pause;
-            // Ages and amounts that have changed are no news.
+            // Compare only the kinds of reasons, so that changing ages and amounts cause no new event.
             let kinds = feasibility::kinds(&found);
             entry.waiting = Some(reason.clone());
             if entry.told_waiting.as_ref() != Some(&kinds) {
@@ -303,7 +305,8 @@ impl Home {
         entry.pause = Micros(0);
         out.push(HomeOutput::Decided(Box::new(decision)));
         if let Some(mandate) = holder {
-            // Somebody else would take it: the mandate is asked back, and given away once it has come.
+            // Another cluster would take the replica: recall the mandate, and reassign it once it is
+            // returned.
             entry.next_try = now;
             self.record(HomeRecord::Recalling { replica: demand.replica, mandate }, out);
             return;
@@ -312,7 +315,7 @@ impl Home {
         self.record(HomeRecord::Mandated { replica: demand.replica, mandate, cluster }, out);
     }
 
-    /// A reason against every cluster in this round.
+    /// Returns a reason that rules out every cluster in this round, if any.
     fn veto(&self, now: BootTime, app: &App, replica: &ReplicaId, bidding: &Bidding) -> Option<String> {
         let key = (replica.service.clone(), replica.index);
         let has_answered = |name: &ClusterName| bidding.is_plan() || bidding.answers.contains_key(name);
@@ -387,15 +390,15 @@ impl Home {
                     barred,
                     draws: line.and_then(|line| line.power),
                     cost: line.and_then(|line| line.cost),
-                    // Its bid was made without advice.
+                    // Bids are made without forecasts.
                     outlook: Default::default(),
                 }
             })
             .collect()
     }
 
-    /// Delay from a cluster to the clusters of placed partners: between their leads, by where they are in the network;
-    /// else through this home, half of both round trips, where measured.
+    /// Returns the delay from a cluster to the cluster of each placed channel partner. It is estimated from
+    /// the leads' network coordinates, or else as half the sum of both measured round trips to this home.
     pub(super) fn partners(&self, app: &App, service: &ServiceName, facts: &ClusterFacts) -> Vec<Partner> {
         let mut partners = Vec::new();
         for channel in &app.spec.context.channels {
@@ -424,8 +427,9 @@ impl Home {
             .or_else(|| Delay::through(facts.round_trip, there.and_then(|there| there.round_trip)))
     }
 
-    /// The other ends of ASSURED channels that have no cluster yet, as if they were where they could be `together`. It
-    /// only counts in the score: without it the first to be placed go apart, and those after them find no place.
+    /// Returns the unplaced ends of ASSURED channels as if they were in the cluster `together`. This affects
+    /// only the score. Without it the first replicas would be spread apart, and later ones would find no
+    /// valid cluster.
     fn expected_partners<'a>(
         &'a self,
         app: &'a App,
@@ -447,7 +451,7 @@ impl Home {
         app.spec.context.channels.iter().filter_map(expected)
     }
 
-    /// What `facts`' cluster is asked to bid for.
+    /// Returns the demands to send to a cluster in a bid request.
     pub(super) fn demands_of(
         &self,
         app: &App,
@@ -458,7 +462,7 @@ impl Home {
         let demand = |key| {
             let (demand, service) =
                 app.pin(key).is_none_or(|pin| pin.cluster == facts.name).then(|| app.demand(uid, key))??;
-            // Where there is no room others may have to make some: not where it may not go.
+            // A demand may cause preemption, so do not send it to a cluster that the selector excludes.
             let has = |(key, value): &(String, String)| facts.labels.get(key) == Some(value);
             let may_go = service.cluster_selector.iter().all(has);
             may_go.then(|| Demand { rules: self.rules_for(app, key, service, facts), ..demand })
@@ -475,7 +479,8 @@ impl Home {
     ) -> Decision {
         let key = (replica.service.clone(), replica.index);
         let service = app.spec.services.iter().find(|s| s.name == replica.service);
-        // Without a winner, any cluster: what differs between them is not told.
+        // Without a winner any cluster will do: the decision does not show the rules that differ between
+        // clusters.
         let facts = self.clusters.values().find(|facts| chosen.as_deref() == Some(facts.name.as_str()));
         let facts = facts.or_else(|| self.clusters.values().next());
         let rules = service.zip(facts).map(|(service, facts)| self.rules_for(app, &key, service, facts));
@@ -491,20 +496,20 @@ impl Home {
             chosen,
             cause: if is_held { "replica to leave its cluster" } else { "replica without mandate" }.into(),
             token: None,
-            // Bids are made without advice.
+            // Bids are made without forecasts.
             model: None,
             intents: intents_told(&app.spec.context, &rules.unwrap_or_default()),
         }
     }
 }
 
-/// How the parts of a cluster's score weigh for an application.
+/// Returns the score weights for an application's choice of cluster.
 pub(super) fn weighing(app: &App) -> Weighing {
     let context = &app.spec.context;
     Weighing { profile: context.profile, apart: context.demands.apart == Apart::Clusters }
 }
 
-/// What stands against a replica: on each node of the clusters that have looked, and on clusters as a whole.
+/// Returns the filter reasons for a replica: per node if a cluster's bid lists them, otherwise per cluster.
 pub(super) fn obstacles(
     ranking: &Ranking,
     replica: &ReplicaId,

@@ -1,7 +1,8 @@
-//! The brake of a home: it misses most of the clusters it knows. And the pace of its destructive steps.
+//! The home's brake, which engages when most known clusters are silent, and the rate limit for its
+//! destructive steps.
 //!
-//! While the brake holds no cluster counts as lost, however long it has been silent: the home may be the one that is cut
-//! off. New replicas go to those clusters that are heard, as always.
+//! While the brake is engaged no cluster is treated as lost, however long it has been silent: the home itself
+//! may be the partitioned side. New replicas still go to reachable clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +12,20 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::{Home, HomeNote, HomeOutput};
 use crate::brake::{BRAKE_WINDOW, Brake, BrakeChange, Missing, Pace};
 
-/// How long enough clusters must be heard again before the brake ends.
+/// Time for which enough clusters must be reachable again before the brake releases.
 const SETTLE: Micros = Micros::from_secs(5);
 
-/// The brake, and what it does not count.
+/// The brake, and the clusters it ignores.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct HomeBrake {
     brake: Brake,
-    /// Since when clusters are not heard.
+    /// The silent clusters, each with the time it fell silent.
     silent: BTreeMap<ClusterName, BootTime>,
-    /// Those that had been silent for long when the last one fell silent: they are not missed together with it.
+    /// Clusters that fell silent long before the latest one. They are not counted as part of the same outage.
     long_gone: BTreeSet<ClusterName>,
-    /// Clusters that do not count until they are heard again, by an operator's word.
+    /// Clusters that an operator has excluded from the count until they are reachable again.
     counted_out: BTreeSet<ClusterName>,
-    /// Of steps that follow from silence, from a return, or from fewer copies being wanted.
+    /// Rate limit for steps caused by a cluster's silence, its return, or scaling down.
     pub(super) pace: Pace,
 }
 
@@ -33,7 +34,8 @@ impl Home {
         self.clusters.get(cluster).is_some_and(|facts| facts.reachable)
     }
 
-    /// Those of the clusters in `due`, which have been silent for too long, that may count as lost now.
+    /// Updates the brake. Of the clusters in `due`, which have been silent too long, returns those that may
+    /// be treated as lost now.
     pub(super) fn look_at_brake(
         &mut self,
         now: BootTime,
@@ -74,8 +76,8 @@ impl Home {
         due.into_iter().filter(|name| !holds || counted_out.contains(name)).collect()
     }
 
-    /// An operator's word: `cluster` is gone, and does not count until it is heard again. What it had may go elsewhere by
-    /// the rules of its applications. `false` if no brake holds anything of it.
+    /// Operator command: excludes `cluster` from the brake until it is reachable again. Its replicas may then
+    /// move as their applications allow. Returns `false` if the brake is not holding back that cluster.
     pub fn release_brake(&mut self, now: BootTime, cluster: &ClusterName, out: &mut Vec<HomeOutput>) -> bool {
         let known = self.clusters.contains_key(cluster) || self.contacts.contains_key(cluster);
         if !self.is_braked() || !known || self.is_heard(cluster) {
@@ -86,7 +88,7 @@ impl Home {
         true
     }
 
-    /// Whether the brake is engaged.
+    /// Returns `true` if the brake is engaged.
     #[must_use]
     pub fn is_braked(&self) -> bool {
         self.brake.brake.is_engaged()

@@ -1,11 +1,13 @@
-//! What an application demands of a cluster beside room and labels, and what a home tells leads about it.
+//! Cluster constraints of an application other than resources and labels, and the placement rules that a home
+//! sends to leads.
 //!
-//! **Energy.** The limit is split over the application's copies by the processor they ask for, so that every place can be
-//! judged alone, also by a lead that is cut off; the sum of the parts is the limit.
+//! **Energy.** The application's limit is split among its copies in proportion to their CPU requests. So each
+//! placement can be checked on its own, even by a partitioned lead, and the parts add up to the limit.
 //!
-//! **Uplinks.** The ends of an ASSURED channel stay in one cluster, whose fabric its lead knows, unless both ends have
-//! their part reserved on their clusters' uplinks: first the end that is placed (asked for when the other end finds no
-//! place beside it), then the other. So no uplink is promised twice, whoever else uses it.
+//! **Uplinks.** Both ends of an ASSURED channel stay in one cluster, whose network its lead knows, unless
+//! each end has bandwidth reserved on its cluster's uplink. The end that is already placed reserves first,
+//! once the other end finds no room in the same cluster; then the other end reserves. So an uplink is never
+//! overbooked, even if other applications share it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,19 +22,19 @@ use codeco_protocol::workload::ChannelSpec;
 use super::bidding::Bidding;
 use super::{App, ClusterFacts, Home, HomeMandate, ServiceSpec};
 
-/// What a replica has of its cluster's uplink.
+/// A replica's reservation on its cluster's uplink.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct UplinkShare {
-    /// As its lead last said.
+    /// Bandwidth granted, as last reported by the lead.
     pub granted: BitsPerSecond,
-    /// What is asked for so that the other ends of its channels may be placed elsewhere.
+    /// Bandwidth requested so that the other ends of the replica's channels can be placed in other clusters.
     pub(super) wanted: BitsPerSecond,
 }
 
 type Key = (ServiceName, u32);
 
 impl App {
-    /// Copies of `service` that a cluster has, or would have.
+    /// Returns the replicas of `service` that have a mandate (real or planned), each with its mandate.
     pub(super) fn holders<'a>(
         &'a self,
         service: &'a ServiceName,
@@ -43,8 +45,9 @@ impl App {
             .filter_map(|(key, replica)| Some((key, replica.mandate.as_ref()?)))
     }
 
-    /// What a copy of `service` in `cluster` needs of the uplink there: the bandwidth of each ASSURED channel whose other
-    /// end has a copy in another cluster, or would have (`also`: a service, and the cluster it would be in).
+    /// Returns the uplink bandwidth that a copy of `service` needs in `cluster`: the sum over ASSURED
+    /// channels whose other end has a copy in another cluster. `also` adds a hypothetical copy, as a service
+    /// and its cluster.
     fn uplink_need(
         &self,
         service: &ServiceName,
@@ -65,15 +68,15 @@ impl App {
             .sum()
     }
 
-    /// Whether a copy is to be replaced, and follows the copies of `leader`: it goes where they are, and does not hold
-    /// them where it is.
+    /// Returns `true` if a copy is due for replacement and follows `leader`. Such a copy moves to the
+    /// leader's copies, so its current location does not constrain them.
     pub(super) fn will_follow(&self, leader: &ServiceName, key: &Key, held: &HomeMandate) -> bool {
         let Some(service) = self.service(&key.0) else { return false };
         let outdated = held.accepted.as_ref().is_some_and(|(at, ..)| *at < service.spec.generation);
         outdated && self.leaders(service).any(|of| of.name == *leader)
     }
 
-    /// Services of which some copy is to follow those of `leader`.
+    /// Returns the services with a copy that will follow `leader`.
     fn followers_of(&self, leader: &ServiceName) -> Vec<ServiceName> {
         let services = self.spec.services.iter();
         services
@@ -87,21 +90,21 @@ impl App {
         leaders_of(&self.spec.services, &self.spec.context.channels, service)
     }
 
-    /// Whether a service follows others.
+    /// Returns `true` if the service follows another service.
     pub(super) fn is_follower(&self, service: &ServiceName) -> bool {
         let service = self.spec.services.iter().find(|s| s.name == *service);
         service.is_some_and(|service| self.leaders(service).next().is_some())
     }
 
-    /// A service that follows others and has none to go to yet: the first of those without a node.
+    /// Returns the first service that `service` follows and that has no node yet.
     pub(super) fn awaits(&self, service: &ServiceName) -> Option<&ServiceName> {
         let service = self.spec.services.iter().find(|s| s.name == *service)?;
         let placed = |of: &&ServiceSpec| self.holders(&of.name).any(|(_, held)| held.accepted.is_some());
         self.leaders(service).find(|of| self.wanted(of).next().is_some() && !placed(of)).map(|of| &of.name)
     }
 
-    /// The cluster for everything that ASSURED channels connect with `service`: where most of it is, or else the one that
-    /// could take all of it for the lowest bids.
+    /// Returns the preferred cluster for all services connected to `service` by ASSURED channels: the one
+    /// with most of their copies, or else the one with the lowest total bid for all of them.
     pub(super) fn together(&self, service: &ServiceName, bidding: &Bidding) -> Option<ClusterName> {
         let assured: Vec<&ChannelSpec> = self.spec.context.channels.iter().filter(|c| c.assured).collect();
         let mut group = vec![service];
@@ -131,14 +134,14 @@ impl App {
         bids.min_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, cluster)| cluster.clone())
     }
 
-    /// Who is served first.
+    /// Returns the application's priority class.
     pub(super) fn priority(&self) -> Priority {
         self.spec.context.demands.priority
     }
 }
 
 impl Home {
-    /// What the lead of `facts` is told about the place of a replica.
+    /// Returns the placement rules for a replica, to be sent to the lead of the cluster `facts`.
     pub(super) fn rules_for(
         &self,
         app: &App,
@@ -177,13 +180,13 @@ impl Home {
         zones.into_iter().collect()
     }
 
-    /// Power at full load of all nodes known that declare it.
+    /// Returns the total full-load power of all known nodes that declare it.
     #[must_use]
     pub fn fleet_power(&self) -> MilliWatts {
         self.clusters.values().filter_map(|facts| facts.traits.power).sum()
     }
 
-    /// One copy's part of what the application may draw.
+    /// Returns one copy's share of the application's power limit.
     fn power_part(&self, app: &App, service: &ServiceSpec) -> Option<MilliWatts> {
         let percent = u128::from(app.spec.context.demands.energy_limit_percent?);
         let all: u128 = app
@@ -197,7 +200,8 @@ impl Home {
         Some(MilliWatts(u64::try_from(part).unwrap_or(u64::MAX)))
     }
 
-    /// What stands against a whole cluster. `planning`: what could be reserved counts as reserved.
+    /// Returns a reason that rules out a whole cluster. If `planning`, bandwidth that could be reserved
+    /// counts as reserved.
     pub(super) fn cluster_obstacle(
         &self,
         app: &App,
@@ -217,7 +221,8 @@ impl Home {
         self.uplink_obstacle(app, key, facts, planning).map(|(obstacle, _)| obstacle)
     }
 
-    /// What the uplinks lack for a replica to be in a cluster, and whether that could be asked for.
+    /// Returns the uplink shortage that keeps a replica out of a cluster, and `true` if a reservation could
+    /// fix it.
     fn uplink_obstacle(
         &self,
         app: &App,
@@ -261,7 +266,8 @@ impl Home {
         None
     }
 
-    /// Nothing was found for a replica: where only a reservation on other ends' uplinks is missing, it is asked for.
+    /// Called when no cluster was found for a replica. Requests uplink reservations for the other ends of its
+    /// channels if only those are missing.
     pub(super) fn ask_for_uplinks(&mut self, key: &Key, uid: codeco_protocol::ids::AppUid) {
         let Some(app) = self.apps.get(&uid) else { return };
         let mut asks = Vec::new();
@@ -288,7 +294,8 @@ impl Home {
         }
     }
 
-    /// A replica has found its place: what was asked for on its behalf is what its channels need now.
+    /// Called when a replica is placed. Clears the extra uplink requests made for it, leaving only its
+    /// channels' actual needs.
     pub(super) fn settle_uplinks(&mut self, key: &Key, uid: codeco_protocol::ids::AppUid) {
         let Some(app) = self.apps.get_mut(&uid) else { return };
         let others: Vec<ServiceName> = app
@@ -305,8 +312,8 @@ impl Home {
         }
     }
 
-    /// Whether a copy is where its (changed) specification does not want it: its cluster lacks a label, or is too far
-    /// from the other end of an ASSURED channel, or has no uplink for it.
+    /// Returns `true` if a copy's cluster no longer satisfies its specification: the cluster lacks a label,
+    /// is too far from the other end of an ASSURED channel, or has too little uplink bandwidth.
     pub(super) fn is_misplaced(&self, app: &App, key: &Key, held: &HomeMandate) -> bool {
         let service = app.spec.services.iter().find(|s| s.name == key.0);
         let (Some(service), Some(facts)) = (service, self.clusters.get(&held.cluster)) else { return false };
@@ -314,8 +321,9 @@ impl Home {
         let outdated = held.accepted.as_ref().is_some_and(|(at, ..)| *at < service.spec.generation);
         let far = self.partners(app, &key.0, facts).iter().any(|partner| {
             let limit = partner.limit.filter(|_| partner.assured);
-            // An estimate is no reason to move what runs. What is to be replaced anyway goes by the best that is known:
-            // the lead there has no copy of the other end to measure against, and would place it anew where it is.
+            // An estimated delay is no reason to move a running copy. It does count for a copy that is being
+            // replaced anyway: its lead has no copy of the other end to measure against, and would place it
+            // in the same cluster again.
             let known = partner.delay.filter(|delay| outdated || !delay.estimated);
             limit.is_some_and(|limit| known.is_some_and(|delay| delay.one_way > limit))
         });
@@ -323,8 +331,8 @@ impl Home {
     }
 }
 
-/// Whether copies of `service` go where those of another service are: it has an ASSURED channel with a limit of delay to
-/// one that is bound to places by labels, and has no labels of its own.
+/// Returns the services that `service` follows, that is, whose copies determine where its own go. A service
+/// without selectors follows each service with selectors to which it has a delay-limited ASSURED channel.
 pub(super) fn leaders_of<'a>(
     services: &'a [ServiceSpec],
     channels: &'a [ChannelSpec],

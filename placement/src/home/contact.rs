@@ -1,4 +1,5 @@
-//! Clusters that are not heard: what may run elsewhere, and which of two copies stays afterwards.
+//! Silent clusters: decides when their replicas may run elsewhere, and which of two copies stays after a
+//! reconnect.
 
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::messages::ControlMessage;
@@ -11,13 +12,14 @@ use super::{
 };
 use crate::contact::HomeContact;
 
-/// What a cluster that has said nothing yet may need: nodes' leases far longer than the default.
+/// Allowance assumed for a cluster that has not reported its own yet; covers node leases far longer than the
+/// default.
 const ALLOWANCE: Micros = Micros::from_secs(5);
-/// Most clusters that may have an older mandate for one replica that must not run twice.
+/// Maximum number of lost mandates for one fenced replica.
 const LOST_MAX: usize = 8;
 
 impl Home {
-    /// A lead asks whether this home is there.
+    /// Answers a lead's `Watch`, its check that this home is reachable.
     pub(super) fn handle_watch(
         &mut self,
         now: BootTime,
@@ -43,7 +45,8 @@ impl Home {
         out.push(HomeOutput::Send { to: from, message: ControlMessage::Watched { nonce, term, lost } });
     }
 
-    /// A cluster with a mandate that has said nothing to this life of the home may have been answered just now.
+    /// For clusters with a mandate but no contact in this life, assumes contact just now: the previous life
+    /// may have answered them.
     pub(super) fn assume_contact(&mut self, now: BootTime) {
         let held =
             self.apps.values().flat_map(|app| app.replicas.values()).filter_map(|r| r.mandate.as_ref());
@@ -54,7 +57,8 @@ impl Home {
         }
     }
 
-    /// Mandates of clusters that have been silent for too long: the replica may go elsewhere.
+    /// Marks the mandates of clusters that have been silent too long as lost, so that their replicas may run
+    /// elsewhere.
     pub(super) fn declare_lost(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut records = Vec::new();
         for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_in_doubt()) {
@@ -73,7 +77,8 @@ impl Home {
                 } else {
                     contact.silent_at(limit)
                 };
-                // A copy that needs no lease may run on there: there are never more than two.
+                // A copy without a lease may keep running there, so allow only one lost mandate: at most two
+                // copies run.
                 let room = if fenced { replica.lost.len() < LOST_MAX } else { replica.lost.is_empty() };
                 if now >= at && room {
                     let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
@@ -103,7 +108,7 @@ impl Home {
         fenced: bool,
         out: &mut Vec<HomeOutput>,
     ) {
-        // What was wanted back still is.
+        // A recall in progress continues.
         let recalled = fenced || self.mandate_mut(&replica, mandate).is_some_and(|held| held.recalling);
         self.record(HomeRecord::Lost { replica: replica.clone(), mandate, recalled }, out);
         if let Some(entry) = self.replica_mut(&replica) {
@@ -114,8 +119,8 @@ impl Home {
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));
     }
 
-    /// Called before `next` becomes the specification. Silence does not end a copy that was started without a lease, so a
-    /// service that becomes `fence` has no `lostAfter` until its cluster runs it as such.
+    /// Called before `next` becomes the specification. A copy started without a lease does not stop on
+    /// silence, so a service that changes to `fence` has no `lostAfter` until its cluster runs it as fenced.
     pub(super) fn unbound_the_unleased(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.apps.get(&uid) else { return };
         let mut records = Vec::new();
@@ -138,7 +143,8 @@ impl Home {
         records.into_iter().for_each(|record| self.record(record, out));
     }
 
-    /// Writes down clusters whose lead is heard for the first time, or again after they were declared lost.
+    /// Journals the clusters whose lead is reachable for the first time, or for the first time since they
+    /// were declared lost.
     pub(super) fn note_founded(&mut self, out: &mut Vec<HomeOutput>) {
         let is_new = |name| {
             self.written_off.clusters.contains(name)
@@ -150,14 +156,14 @@ impl Home {
         }
     }
 
-    /// A cluster has had a lead, and no operator has declared it lost since.
+    /// Returns `true` if the cluster has had a lead and no operator has declared it lost since.
     #[must_use]
     pub fn is_founded(&self, cluster: &ClusterName) -> bool {
         self.founded.contains(cluster)
     }
 
-    /// An operator's word: nothing runs in `cluster` any more, or what runs there does not count. Every mandate it has may
-    /// be given to others. Returns how many there were.
+    /// Operator command: declares `cluster` lost, so any copies still running there are disregarded. All its
+    /// mandates may be reassigned. Returns their number.
     pub fn cluster_lost(&mut self, now: BootTime, cluster: &ClusterName, out: &mut Vec<HomeOutput>) -> usize {
         let replicas = self.apps.values().flat_map(|app| app.replicas.values());
         let mut held = replicas.flat_map(|replica| replica.mandate.iter().chain(&replica.lost));
@@ -192,8 +198,8 @@ impl Home {
         count
     }
 
-    /// Replicas of which a cluster that was lost has a copy again: one of both stays, and the other drains once that one
-    /// is there.
+    /// Resolves replicas that have two copies after a lost cluster has returned: one copy stays, and the
+    /// other drains once the first is serving.
     pub(super) fn reconcile(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut decided = Vec::new();
         for (uid, app) in self.apps.range(scope) {
@@ -217,7 +223,7 @@ impl Home {
         }
     }
 
-    /// Which of two copies stays and which goes, once that can be said: the one that stays is there.
+    /// Returns the copy that stays and the copy that goes, or `None` until the one that stays is serving.
     #[allow(clippy::type_complexity)]
     fn judge(
         &self,
@@ -226,21 +232,22 @@ impl Home {
         rule: OnReconnect,
     ) -> Option<((MandateId, ClusterName), (MandateId, ClusterName))> {
         let original = replica.lost.iter().find(|held| !held.recalling)?;
-        // Until it is heard again nothing is known of the original.
+        // The original's state is unknown until its cluster reports again.
         let (_, _, token) = original.accepted.as_ref()?;
         let name = |held: &HomeMandate| (held.id, held.cluster.clone());
         let Some(present) = replica.mandate.as_ref() else { return Some((name(original), name(original))) };
         if present.recalling {
             return None;
         }
-        // The present one may be the silent one by now. What it last said of itself is no reason to stop the other.
+        // The current copy's cluster may be silent by now. Its last report is no reason to stop the original.
         let contact = self.contacts.get(&present.cluster).zip(present.limit);
         let is_gone = contact.is_some_and(|(contact, limit)| now >= contact.silent_at(limit));
         let original_stays = match rule {
             _ if is_gone => true,
             OnReconnect::KeepOriginal => true,
             OnReconnect::KeepNewest => false,
-            // A copy placed anew while it was cut off has run for less long than the one it was.
+            // An original that was placed again during the partition (its token changed) has lost its head
+            // start.
             OnReconnect::LongestRunning => original.before.is_none_or(|before| before == *token),
             OnReconnect::BestScore => {
                 let share = |held: &HomeMandate| {
@@ -255,7 +262,8 @@ impl Home {
 }
 
 impl App {
-    /// The lost cluster that may run a replica as `autonomous`, if its service has become `fence` since.
+    /// Returns the lost cluster that may still run a replica as `autonomous`, if the service has since
+    /// changed to `fence`.
     pub(super) fn may_run_unleased(&self, service: &ServiceName, index: u32) -> Option<&ClusterName> {
         let lost = self.replica(service, index)?.lost.iter().find(|held| !held.recalling)?;
         (self.partition(service) == PartitionPolicy::Fence).then_some(&lost.cluster)
@@ -263,7 +271,7 @@ impl App {
 
     pub(super) fn partition(&self, service: &ServiceName) -> PartitionPolicy {
         let found = self.service(service);
-        // What is not wanted any more is only ever taken back.
+        // A removed service is only ever recalled.
         found.map_or(PartitionPolicy::Fence, |s| s.spec.partition)
     }
 }

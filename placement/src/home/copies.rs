@@ -1,8 +1,9 @@
-//! Copies of applications on other members, so that a home's disk is not the only one that knows of them.
+//! Backups of applications on other members, so that the home's disk is not a single point of failure.
 //!
-//! A home sends the records that stand for an application to two other members, one after every change, and counts it as
-//! durable where they have said that it is on their disk. Who keeps a copy decides nothing with it: it shows that the
-//! application exists, and what was wanted, when the home cannot be asked.
+//! After every change a home sends the application's records to two other members, its keepers. The
+//! application is durable on a keeper once the keeper acknowledges that it is on disk. A keeper makes no
+//! decisions from a backup: the backup shows that the application exists, and its desired state, while the
+//! home is unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,18 +17,18 @@ use codeco_protocol::wire::{self, Opaque, WireMessage};
 use super::foreign::NUMBER_MAX;
 use super::{App, Home, HomeOutput, HomeRecord};
 
-/// Members that keep a copy of each application.
+/// Number of keepers per application.
 pub const KEEPERS: usize = 2;
-/// Most copies kept for others.
+/// Maximum number of backups stored for other homes.
 const COPIES_MAX: usize = 10_000;
-/// Most copies of deleted applications of which it is remembered that they are yet to be dropped.
+/// Maximum number of pending backup deletions.
 const PARTINGS_MAX: usize = 10_000;
-/// Between two words to a member that is yet to drop one.
+/// Interval between repeated `Drop` messages to a keeper.
 const PART_AGAIN: Micros = Micros::from_secs(5);
-/// Most bytes of copies kept for others.
+/// Maximum total size of the backups stored for other homes, in bytes.
 const COPIES_BYTES_MAX: usize = 64 << 20;
 
-/// The records that stand for an application, as they travel.
+/// The records that describe an application, as sent to its keepers.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct AppRecords(pub Vec<HomeRecord>);
 
@@ -37,36 +38,36 @@ impl WireMessage for AppRecords {
     codeco_protocol::codec!();
 }
 
-/// A copy as its home last heard of it: service, index, generation, node, token, and how it fares.
+/// The last reported state of a copy: service, index, generation, node, token and phase.
 pub type Heard = (ServiceName, u32, u64, NodeName, Token, RunPhase);
 
-/// How far others keep an application.
+/// The progress of backing up an application to its keepers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Kept {
-    /// Grows with every record of the application, also from life to life of the home.
+    /// Increases with every record of the application, and across restarts of the home.
     pub(super) revision: u64,
-    /// From which revision on its records hold the present specification.
+    /// First revision that contains the current specification.
     pub(super) specified: u64,
     /// Revision and generation that each member has on disk.
     pub(super) acked: BTreeMap<MemberId, (u64, u64)>,
     pub(super) next_send: BootTime,
 }
 
-/// A copy kept for another home.
+/// A backup of another home's application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Copy {
-    /// The home's right; its owner is the home.
+    /// The application's epoch, whose owner is the home.
     pub epoch: Epoch,
-    /// How new it is.
+    /// The backup's revision.
     pub revision: u64,
-    /// The records, as they came.
+    /// The encoded records, as received.
     pub records: Opaque,
-    /// Whether its application may be adopted, as it says itself.
+    /// The adoption policy from the backup's specification.
     pub adoptable: super::Adoptable,
 }
 
 impl Copy {
-    /// The application as it was then.
+    /// Decodes the application from the backup.
     #[must_use]
     pub fn app(&self, uid: AppUid) -> Option<App> {
         let AppRecords(records) = wire::decode(&self.records).ok()?;
@@ -75,18 +76,18 @@ impl Copy {
 }
 
 impl Home {
-    /// Copies kept for other homes.
+    /// Returns the backups stored for other homes.
     pub fn copies(&self) -> impl Iterator<Item = (AppUid, &Copy)> {
         self.copies.iter().map(|(uid, copy)| (*uid, copy))
     }
 
-    /// Whether anybody could keep a copy now.
+    /// Returns `true` if any member is available as a keeper.
     #[must_use]
     pub fn has_keepers(&self) -> bool {
         !self.keepers.is_empty()
     }
 
-    /// Sends applications to those who are to keep them, until they have said so.
+    /// Sends backups to the keepers, and resends them until they are acknowledged.
     pub(super) fn send_copies(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         self.drop_overtaken(now, out);
         self.part_again(now, out);
@@ -97,15 +98,15 @@ impl Home {
             if kept.next_send > now {
                 continue;
             }
-            // Those who have an older copy first, so that there are no more of them than must be.
+            // Prefer members that already have an older backup, to keep the number of keepers low.
             let has_one =
                 |member: &&MemberId| kept.acked.contains_key(member) || app.given_to.contains(member);
             let known = keepers.iter().filter(has_one);
             let fresh = keepers.iter().filter(|member| !has_one(member));
-            // The home before this one hears of it in any case: it gives up by that.
+            // The former home always gets a backup: receiving it makes that home retire.
             let former = app.former.iter().filter(|member| !kept.acked.contains_key(member));
             let former = former.filter(|member| !app.taken_over || keepers.contains(member));
-            // And whoever could adopt it hears of its end.
+            // Every keeper that could adopt the application must learn of its deletion.
             let ended = keepers.iter().filter(|member| app.deleting && app.kept_by.contains_key(member));
             let chosen = known.chain(fresh).take(KEEPERS).chain(former).chain(ended);
             let chosen = chosen.collect::<BTreeSet<_>>().into_iter();
@@ -119,7 +120,8 @@ impl Home {
             }
         }
         for (uid, members) in due {
-            // A backup may be older than the first keeper, whose copy must not be overwritten unseen.
+            // A restored journal may predate the first keeper, whose backup must be checked before it is
+            // overwritten.
             let asks_first = self.apps.get(&uid).is_some_and(|app| app.inherited && app.given_to.is_empty());
             self.note_keepers(uid, &members, out);
             let Some(app) = self.apps.get_mut(&uid) else { continue };
@@ -130,7 +132,7 @@ impl Home {
                 continue;
             }
             let (epoch, revision) = (app.epoch, app.kept.revision);
-            // One that is too large stays where it is: its home says that it is durable there alone.
+            // An application too large to send gets no backup; it is reported as durable only on its home.
             let Ok(records) = wire::encode(&AppRecords(self.records_of(uid))).map(Opaque) else { continue };
             for to in members {
                 let records = records.clone();
@@ -140,7 +142,7 @@ impl Home {
         }
     }
 
-    /// A message about a copy, from any member.
+    /// Handles a message about a backup, from any member.
     pub(super) fn handle_copy(
         &mut self,
         now: BootTime,
@@ -153,7 +155,7 @@ impl Home {
             M::Keep { app, epoch, revision, records } if epoch.owner == from => {
                 self.give_way(app, epoch, &records, out);
                 if self.apps.get(&app).is_some_and(|own| !own.retired) {
-                    // This home speaks for it under the higher epoch: it tells the other one so by what it sends.
+                    // This home has the higher epoch. The backup it sends will make the other home retire.
                     self.claim(app, from, out);
                     return;
                 }
@@ -164,7 +166,7 @@ impl Home {
                 if known.is_none_or(|known| known < (epoch, revision)) && self.takes(app, &records) {
                     self.record(HomeRecord::Copied { app, epoch, revision, records }, out);
                 }
-                // One that has yet to take back what was its own says so by its silence.
+                // A retired home does not acknowledge until it has recalled its own mandates.
                 let done = !self.apps.contains_key(&app);
                 if let Some(copy) = self.copies.get(&app).filter(|copy| copy.epoch == epoch && done) {
                     let message = M::Kept { app, epoch, revision: copy.revision };
@@ -190,14 +192,15 @@ impl Home {
                 }
                 let (generation, kept) = (app.generation, &mut app.kept);
                 if revision > kept.revision {
-                    // Of an earlier life of this home: what is sent must be newer than that.
+                    // The keeper has a revision from an earlier life of this home; the next backup must
+                    // exceed it.
                     kept.revision = revision + 1;
                     kept.specified = kept.revision;
                     kept.next_send = now;
                 } else if revision == kept.revision {
                     kept.acked.insert(from, (revision, generation));
                 } else {
-                    // Records that came after the specification are still under way.
+                    // The records that followed the specification are still in flight.
                     let has = if revision >= kept.specified { generation } else { 0 };
                     let known = kept.acked.entry(from).or_default();
                     *known = (known.0.max(revision), known.1.max(has));
@@ -206,14 +209,14 @@ impl Home {
             M::AskCopy { app } => self.answer_inquiry(from, app, out),
             M::CopyIs { app, answer } => self.hear_keeper(from, app, answer, out),
             M::Drop { app, epoch } if epoch.owner == from => {
-                // The copy may be from before its home raised its epoch, or before a hub took it over.
+                // The backup may predate an epoch increase by its home, or a take-over by a hub.
                 let succeeds =
                     |known: Epoch| known.owner == from || self.watching.others.hubs.contains(&from);
                 if self.copies.get(&app).is_some_and(|copy| copy.epoch <= epoch && succeeds(copy.epoch)) {
                     self.record(HomeRecord::CopyDropped { app }, out);
                 }
                 self.note_dropped(app, epoch);
-                // No copy has that revision: it says that there is none.
+                // The revision `u64::MAX` means that there is no backup.
                 let message = M::Kept { app, epoch, revision: u64::MAX };
                 out.push(HomeOutput::Send { to: from, message });
             }
@@ -221,7 +224,7 @@ impl Home {
         }
     }
 
-    /// Of applications that another home speaks for: whoever was given a copy by this one is to drop it.
+    /// For retired applications, asks this home's keepers to drop their backups.
     fn drop_overtaken(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
         for (uid, app) in self.apps.iter().filter(|(_, app)| app.retired && app.kept.next_send <= now) {
@@ -237,7 +240,7 @@ impl Home {
         }
     }
 
-    /// Writes down the keepers of an application before they are told of it.
+    /// Journals the keepers of an application before they are sent a backup.
     fn note_keepers(&mut self, uid: AppUid, members: &[MemberId], out: &mut Vec<HomeOutput>) {
         for member in members {
             let Some(app) = self.apps.get(&uid) else { return };
@@ -251,7 +254,8 @@ impl Home {
         }
     }
 
-    /// Another member takes itself for the home of an application of this one, under a lower epoch.
+    /// Records that `from` claims an application of this home under a lower epoch, so that it is sent a
+    /// backup and retires.
     fn claim(&mut self, app: AppUid, from: MemberId, out: &mut Vec<HomeOutput>) {
         let Some(own) = self.apps.get(&app) else { return };
         if own.former != Some(from) {
@@ -259,7 +263,7 @@ impl Home {
         }
     }
 
-    /// Whether a copy can be kept: it is one, and there is room.
+    /// Returns `true` if a backup is valid and there is room to store it.
     fn takes(&self, app: AppUid, records: &[u8]) -> bool {
         let old = self.copies.get(&app).map_or(0, |copy| copy.records.len());
         let bytes: usize = self.copies.values().map(|copy| copy.records.len()).sum();
@@ -269,7 +273,7 @@ impl Home {
             .is_ok_and(|AppRecords(records)| Home::app_of(app, &records, &[]).is_some())
     }
 
-    /// An application is gone: those who keep a copy are to drop it.
+    /// Asks the keepers of a removed application to drop their backups.
     pub(super) fn drop_copies(&mut self, now: BootTime, app: AppUid, out: &mut Vec<HomeOutput>) {
         let Some(gone) = self.apps.get(&app) else { return };
         let epoch = gone.epoch;
@@ -281,9 +285,10 @@ impl Home {
         }
     }
 
-    /// Repeats that to those who can be reached and have not said that they have done so.
+    /// Resends `Drop` to the reachable keepers that have not confirmed it.
     fn part_again(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        // Partings do not outlive a restart, and a keeper's disk may go back: its own word shows a copy that is left.
+        // Pending deletions are lost on restart, and a keeper's disk may be rolled back. Find leftover
+        // backups from the keepers' own reports.
         for (app, holders) in self.watching.others.keep.iter().filter(|(app, _)| !self.apps.contains_key(app))
         {
             let Some(gone) = self.tombstones.of(*app).filter(|gone| gone.owner == self.config.id) else {
@@ -308,19 +313,19 @@ impl Home {
 }
 
 impl App {
-    /// Other members that have its present specification on disk.
+    /// Returns the other members that have the current specification on disk.
     pub fn keepers(&self) -> impl Iterator<Item = MemberId> {
         let newest = self.generation;
         self.kept.acked.iter().filter(move |(_, (_, generation))| *generation >= newest).map(|(id, _)| *id)
     }
 
-    /// As its home has told: those members have its present specification on disk.
+    /// Records that `members` have the current specification on disk, as reported by the application's home.
     pub fn set_keepers(&mut self, members: &[MemberId]) {
         let newest = self.generation;
         self.kept.acked = members.iter().map(|id| (*id, (self.kept.revision, newest))).collect();
     }
 
-    /// What was last heard of its copies.
+    /// Returns the last reported state of each copy.
     #[must_use]
     pub fn heard(&self) -> Vec<Heard> {
         let held = self.replicas.iter().filter_map(|(key, replica)| Some((key, replica.mandate.as_ref()?)));

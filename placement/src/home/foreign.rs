@@ -1,18 +1,19 @@
-//! Records of applications that come from other members: what of them is believed.
+//! Validation of application records received from other members.
 //!
-//! Any member may ask for a copy to be kept, and may become the home from which an application is adopted. So its records
-//! are taken only if they are such as [`Home::records_of`](super::Home::records_of) makes for that one application:
-//! none may speak of another application, or contain a copy in which there is a copy, and so on.
+//! Any member may send a backup, and an application may later be adopted from it. So records are accepted
+//! only if [`Home::records_of`](super::Home::records_of) could have produced them for that one application.
+//! They must not refer to another application or contain nested backups.
 
 use codeco_protocol::api::{REPLICAS_PER_APP_MAX, SERVICES_MAX};
 use codeco_protocol::ids::AppUid;
 
 use super::{AppSpec, HomeRecord};
 
-/// A number so high is none that a home got by counting: it would leave no room for those after it.
+/// Upper bound for epochs, generations and mandate ids. Counting never gets this high, and higher values
+/// would leave no room to increment.
 pub(super) const NUMBER_MAX: u64 = 1 << 62;
 
-/// Whether these records could have been written for that application.
+/// Returns `true` if a home could have written these records for `app`.
 pub(super) fn stand_for(app: AppUid, records: &[HomeRecord]) -> bool {
     records.iter().all(|record| record.app() == Some(app) && is_plain(record))
 }
@@ -51,7 +52,7 @@ fn is_plain(record: &HomeRecord) -> bool {
     }
 }
 
-/// As manifests are read: every copy wanted takes memory, whether there is one or not.
+/// Applies the same limits as for manifests: every desired replica takes memory, even without a copy.
 fn is_of_some_size(spec: &AppSpec) -> bool {
     let copies: u64 = spec.services.iter().map(|service| u64::from(service.replicas)).sum();
     spec.services.len() <= SERVICES_MAX && copies <= u64::from(REPLICAS_PER_APP_MAX)

@@ -1,4 +1,4 @@
-//! Earlier manifests of applications. They stay on the home's disk: keepers of copies have the present one only.
+//! Earlier manifests of applications. Only the home stores them; backups hold just the current one.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,7 +7,7 @@ use codeco_protocol::wire::Opaque;
 
 use super::{Home, HomeRecord};
 
-/// Most earlier manifests of one application, as for a Deployment, and most bytes of them.
+/// Limits on the number (as for a Deployment) and total size of one application's earlier manifests.
 const VERSIONS_MAX: usize = 10;
 const BYTES_MAX: usize = 1 << 20;
 
@@ -37,7 +37,7 @@ impl History {
 }
 
 impl Home {
-    /// Generation and manifest in JSON of the last versions of an application, the present one last.
+    /// Returns the generation and JSON manifest of an application's recent versions, the current one last.
     pub fn versions(&self, uid: AppUid) -> impl Iterator<Item = (u64, &[u8])> {
         let earlier =
             self.history.0.get(&uid).into_iter().flatten().map(|(generation, text)| (*generation, &text[..]));

@@ -1,8 +1,10 @@
-//! A journal that can be read may still be old: a backup, a snapshot, an empty disk.
+//! Checks a starting home's journal against its keepers. A readable journal may still be out of date:
+//! restored from a backup or snapshot, or empty on a new disk.
 //!
-//! So a home that starts asks the keepers of each application for their copies, takes one that has come further, and offers
-//! nothing before. It also asks for applications that others keep in its name and that it does not know. Keepers that stay
-//! silent are not waited for long, because a home must decide on without them; then leads are the last to know (`roll_call`).
+//! A starting home asks each application's keepers for their backups and restores any that is newer. It
+//! offers no mandate until then. It also asks for applications that keepers hold in its name but that its
+//! journal lacks. The wait for silent keepers is short, because a home must keep working without them; the
+//! leads are then the last source of information (`roll_call`).
 
 use std::collections::BTreeSet;
 
@@ -15,10 +17,10 @@ use codeco_protocol::wire::{self, Opaque};
 use super::{APPS_MAX, App, AppRecords, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, KEEPERS};
 use crate::rules::Rule;
 
-/// Longest wait for keepers, from the first moment in which a cluster can be reached.
+/// Maximum wait for keepers, counted from the first time any cluster is reachable.
 pub const INQUIRY_MAX: Micros = Micros::from_secs(5);
 
-/// The questions about one application.
+/// A pending check of one application against its keepers' backups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Inquiry {
     pub(super) awaited: BTreeSet<MemberId>,
@@ -26,7 +28,8 @@ pub(super) struct Inquiry {
 }
 
 impl App {
-    /// Its keepers are being asked: nothing is decided about it.
+    /// Returns `true` while the application's keepers are being asked; no decisions are made about it
+    /// meanwhile.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.inquiry.is_some() && !self.retired
@@ -37,8 +40,8 @@ impl App {
         self.inquiry = asks.then(|| Inquiry { awaited: self.given_to.clone(), until: None });
     }
 
-    /// Counts mandates without an offer as offered: records that end before an offer may be a backup's or a keeper's, and the
-    /// offer made since. Only its cluster can give such a mandate back.
+    /// Treats mandates without a recorded offer as offered: the records may come from a backup made just
+    /// before the offer. Only the mandate's cluster can then return it.
     pub(super) fn assume_offers(&mut self) {
         for held in
             self.replicas.values_mut().flat_map(|replica| replica.mandate.iter_mut().chain(&mut replica.lost))
@@ -47,14 +50,15 @@ impl App {
         }
     }
 
-    /// A keeper has dropped its copy under that epoch. An adopter also has copies dropped when it gives way to another.
+    /// Returns `true` if a keeper's tombstone under `epoch` means that the application was deleted. An
+    /// adopter's tombstone does not: an adopter also has backups dropped when it retires.
     fn was_deleted_under(&self, epoch: Epoch) -> bool {
         let by_an_adopter =
             epoch.owner != self.epoch.owner && self.spec.context.demands.adopt_after.is_some();
         epoch >= self.epoch && !by_an_adopter && !self.deleting
     }
 
-    /// `other` is a later state of the same application. Compares only what never goes back.
+    /// Returns `true` if `other` is a later state of the same application. Compares only monotonic values.
     #[must_use]
     pub fn is_behind(&self, other: &App) -> bool {
         let none = HomeReplica::default();
@@ -76,7 +80,7 @@ impl App {
 }
 
 impl Home {
-    /// Asks what is unanswered, and ends inquiries whose time is over.
+    /// Resends unanswered requests to keepers, and ends inquiries that have timed out.
     pub(super) fn inquire(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let connected = self.clusters.values().any(|facts| facts.reachable);
         let is_due = now >= self.asks_at;
@@ -104,7 +108,8 @@ impl Home {
         }
     }
 
-    /// An application of this home under that epoch is neither in its journal nor deleted.
+    /// Returns `true` if the application belongs to this home under `epoch` but is neither in its journal nor
+    /// deleted.
     #[must_use]
     pub fn has_forgotten(&self, app: AppUid, epoch: Epoch) -> bool {
         epoch.owner == self.config.id
@@ -114,7 +119,7 @@ impl Home {
             && self.tombstones.rules_out(app, epoch)
     }
 
-    /// The keeper's side. A copy goes to its home only.
+    /// Answers a home's inquiry as a keeper. A backup is sent only to its own home.
     pub(super) fn answer_inquiry(&self, from: MemberId, app: AppUid, out: &mut Vec<HomeOutput>) {
         let answer = match (self.copies.get(&app), self.tombstones.of(app)) {
             (Some(copy), _) if copy.epoch.owner == from => CopyAnswer::Kept(copy.records.clone()),
@@ -165,13 +170,14 @@ impl Home {
         out.push(HomeOutput::Note(HomeNote::CaughtUp(uid, theirs.spec.context.name)));
         if is_new {
             self.delete_earlier_namesakes(uid, out);
-            // This keeper may have missed its deletion: the others are asked too.
+            // This keeper may have missed the application's deletion, so ask the others too.
             self.note_likely_keepers(uid, out);
             self.apps.get_mut(&uid).into_iter().for_each(App::begin_inquiry);
         }
     }
 
-    /// Counts as keepers the members that say they are, and those that this home would have chosen.
+    /// Records as keepers the members that report having a backup, and those that this home would have
+    /// chosen.
     pub(super) fn note_likely_keepers(&mut self, app: AppUid, out: &mut Vec<HomeOutput>) {
         let holders = self.watching.others.keep.get(&app).into_iter().flatten().map(|(member, _)| member);
         for member in holders.chain(self.keepers.iter().take(KEEPERS)).copied().collect::<BTreeSet<_>>() {

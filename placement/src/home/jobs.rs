@@ -1,12 +1,13 @@
-//! Jobs that have done their work: they get no further mandate, whatever becomes of their cluster.
+//! Finished jobs. They get no further mandate, even if their cluster is lost.
 
 use codeco_protocol::ids::{ReplicaId, ServiceName};
 use codeco_protocol::token::MandateId;
 
 use super::{App, Home, HomeNote, HomeOutput, HomeRecord, Pick};
 
-/// A mandate that is never given. A pick for it says under which generation a replica has finished: keepers of the version
-/// before store that record, and would refuse a copy with a new kind.
+/// A mandate id that is never assigned. A `Rolling` record with this id stores the generation under which a
+/// replica finished. Keepers of the previous version accept that record, but would reject a backup with a new
+/// record kind.
 pub(super) const FINISHED: MandateId = MandateId(0);
 
 pub(super) fn finished_mark(replica: ReplicaId, generation: u64) -> HomeRecord {
@@ -14,7 +15,7 @@ pub(super) fn finished_mark(replica: ReplicaId, generation: u64) -> HomeRecord {
 }
 
 impl App {
-    /// A replica has done its work under the present specification.
+    /// Returns `true` if the replica has finished under the current specification.
     #[must_use]
     pub fn has_finished(&self, service: &ServiceName, index: u32) -> bool {
         let finished = self.replica(service, index).and_then(|replica| replica.finished);
@@ -23,7 +24,8 @@ impl App {
 }
 
 impl Home {
-    /// A lead says that a copy of that generation has finished. A job with a schedule is never done.
+    /// Records a lead's report that a copy of `generation` has finished. A scheduled job never counts as
+    /// finished.
     pub(super) fn note_finished(&mut self, replica: &ReplicaId, generation: u64, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.apps.get(&replica.app) else { return };
         let Some(spec) = app.service(&replica.service).map(|service| &service.spec) else { return };

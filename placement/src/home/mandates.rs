@@ -1,4 +1,4 @@
-//! Mandates under way: offering, accepting, recalling, taking back.
+//! The life cycle of a mandate: offer, acceptance, recall and return.
 
 use std::collections::BTreeSet;
 
@@ -11,25 +11,26 @@ use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 use super::{ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, Scope};
 use crate::lead::is_available;
 
-/// Time after which an accepted offer is repeated: a lead that moves a replica says so once, and that may be lost.
+/// Interval for repeating an accepted offer. A lead reports a replica's move only once, and that message may
+/// be lost.
 const ASK_AGAIN: Micros = Micros::from_secs(10);
-/// The same while a copy is awaited, or the answer.
+/// The shorter interval used while waiting for an answer, or for a copy to become ready.
 const ASK_SOON: Micros = Micros::from_secs(1);
 
-/// What a lead says of a copy.
+/// A lead's report on a copy.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Answer {
     pub(super) accepted: (u64, NodeName, Token),
     pub(super) run: RunPhase,
     pub(super) leaving: Leaving,
-    /// When it said so: its term, and the number within it.
+    /// Position of the report in the leads' order: the term, and the sequence number within it.
     pub(super) told: (Term, u64),
     pub(super) uplink: BitsPerSecond,
 }
 
 impl Home {
-    /// Hears of clusters. Of one that is heard again, or has another lead, it is asked at once what has become of its copies:
-    /// what was said meanwhile is lost.
+    /// Updates the known clusters. A cluster that is reachable again or has a new lead is asked about its
+    /// copies at once, because its reports in the meantime were lost.
     pub(super) fn see_clusters(&mut self, now: BootTime, list: Vec<ClusterFacts>) {
         let before = std::mem::take(&mut self.clusters);
         self.clusters = list.into_iter().map(|facts| (facts.name.clone(), facts)).collect();
@@ -49,8 +50,8 @@ impl Home {
         }
     }
 
-    /// Sends what is unanswered: offers to the present lead, recalls until the mandate is back. What has been sent lately is due
-    /// again soon after it could be.
+    /// Resends unanswered offers to the current lead, and recalls until the mandate is returned. For messages
+    /// sent too recently, schedules the next pass for just after they become due.
     pub(super) fn repeat_offers(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
         let soonest = now + Micros(self.config.resend.0 / 6);
@@ -88,7 +89,7 @@ impl Home {
         let (cluster, recalling, offered_to) = (held.cluster.clone(), held.recalling, held.rule.offered_to);
         let (held_limit, held_grace) = (held.limit, held.grace);
         let facts = self.clusters.get(&cluster).filter(|facts| facts.reachable);
-        // A mandate that was never offered has not left.
+        // A mandate that was never offered can be taken back without asking its cluster.
         if (recalling || facts.is_none()) && self.take_back(replica, mandate, out) {
             return;
         }
@@ -105,7 +106,8 @@ impl Home {
         let lost = app
             .replica(&replica.service, replica.index)
             .is_some_and(|r| r.lost.iter().any(|l| l.id == mandate));
-        // What may be done with a copy is decided of the present one; another one only says what it is.
+        // Only the current mandate's copy may be replaced; the offer for a lost mandate just asks for its
+        // state.
         let (replace, replaces) = if lost { Default::default() } else { self.allowance(replica) };
         let mut spec = service.spec.clone();
         let node =
@@ -114,7 +116,8 @@ impl Home {
         spec.name_receivers(&service.name, &app.spec.context.channels);
         if let Some((with, left)) = app.replica(&replica.service, replica.index).and_then(|r| r.left.clone())
         {
-            // Of any mandate in between it is not known what ran.
+            // The checkpoint is fresh only for the very next mandate: a copy may have run under one in
+            // between.
             let fresh = left.fresh && mandate.0.checked_sub(1) == Some(with.0);
             spec.hand_over(&Checkpoint { fresh, ..left });
         }
@@ -132,7 +135,7 @@ impl Home {
         };
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
         let bounded = (held_limit, held_grace);
-        // The longest of all that the cluster may have heard; a first offer sets it.
+        // Keep the longest limit that the cluster may have received; the first offer sets it.
         let longest = match (offered_to.filter(|term| *term != Term::default()), held_limit, limit) {
             (None, ..) => limit,
             (Some(_), Some(a), Some(b)) => Some(a.max(b)),
@@ -143,13 +146,14 @@ impl Home {
             self.record(HomeRecord::Bounded { replica: replica.clone(), mandate, limit, grace }, out);
         }
         if offered_to.is_none_or(|highest| highest < term) {
-            // Which terms were asked must survive a crash: an older lead's answer must not count afterwards.
+            // The offered term must survive a crash, so that an older lead's answer is still ignored
+            // afterwards.
             self.record(HomeRecord::Offered { replica: replica.clone(), mandate, term }, out);
         }
         out.push(HomeOutput::Send { to: lead, message });
     }
 
-    /// Frees a replica for another cluster, if the rule that the models check allows it.
+    /// Frees a replica for another cluster, if the model-checked mandate rule allows it.
     fn take_back(&mut self, replica: &ReplicaId, mandate: MandateId, out: &mut Vec<HomeOutput>) -> bool {
         let may = self.mandate_mut(replica, mandate).is_some_and(|held| held.rule.may_go_elsewhere());
         if may {
@@ -191,8 +195,8 @@ impl Home {
         }
     }
 
-    /// A cluster runs a copy of that generation. If it is the newest, what the cluster was offered before binds nobody any
-    /// more: its lead and all after that one go by this specification.
+    /// Resets a mandate's `limit` and `grace` once its cluster runs the newest generation. Earlier offers
+    /// then no longer apply: the lead and its successors use the current specification.
     fn settle_bounds(
         &mut self,
         replica: &ReplicaId,
@@ -222,14 +226,15 @@ impl Home {
         (declined, left): (Option<String>, Option<Checkpoint>),
         out: &mut Vec<HomeOutput>,
     ) {
-        // A name may be free again at any moment, and the next bids say whether it is.
+        // A name may become free at any moment, and the next bids will show it, so pause only briefly.
         let is_taken = declined.as_ref().is_some_and(|why| why.starts_with(NAME_TAKEN));
         let pause = now + if is_taken { ASK_SOON } else { self.config.decline_pause };
         if self.written_off.mandates.get(&(replica.clone(), mandate)) == Some(cluster) {
             self.record(HomeRecord::HandedBack { replica: replica.clone(), mandate }, out);
         }
         let Some(held) = self.mandate_mut(replica, mandate) else {
-            // Its node was silent when the mandate came back: it counts for as long as nobody else is given the replica.
+            // A late checkpoint: its node was silent when the mandate was returned. It is valid until the
+            // replica is reassigned.
             let entry = self.replica_mut(replica).filter(|entry| entry.newest().is_none());
             if entry.is_some_and(|e| e.is_last(mandate) && e.last_cluster.as_ref() == Some(cluster)) {
                 self.keep_left(replica, mandate, left, out);
@@ -255,8 +260,8 @@ impl Home {
         }
     }
 
-    /// Writes down what came back with a mandate, unless that of a later one is known: a cluster that was lost may come back
-    /// after one that had it later.
+    /// Journals the checkpoint returned with a mandate, unless one from a later mandate is known: a lost
+    /// cluster may return its mandate after a later holder did.
     fn keep_left(
         &mut self,
         replica: &ReplicaId,
@@ -265,7 +270,7 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) {
         let (Some(entry), Some(mut checkpoint)) = (self.replica_mut(replica), left) else { return };
-        // Whoever was given the replica meanwhile may have run it already.
+        // If the replica was reassigned in the meantime, it may already have run again.
         checkpoint.fresh &= entry.is_last(mandate);
         let left = (mandate, checkpoint);
         if entry.left.as_ref().is_none_or(|known| known.0 <= mandate && *known != left) {

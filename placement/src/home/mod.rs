@@ -1,6 +1,8 @@
-//! The home of applications: it alone numbers their specifications, gives clusters their mandates, and deletes.
+//! The home core. Only an application's home assigns its generations, gives mandates to clusters, and deletes
+//! it.
 //!
-//! Contract for the shell: as with the ledger and the lead (journal before anything that follows).
+//! As for the ledger and the lead, the shell must persist each journal record before carrying out the outputs
+//! after it.
 
 mod adoption;
 mod apply;
@@ -61,34 +63,35 @@ pub use record::HomeRecord;
 pub use rollout::{Pick, Progress};
 pub use take_over::TakeOverError;
 
-/// Most applications of one home.
+/// Maximum number of applications per home.
 pub const APPS_MAX: usize = 10_000;
 
-/// What does not change while the process lives.
+/// Configuration of a home, fixed for the life of the process.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct HomeConfig {
-    /// The home.
+    /// The home's member id.
     pub id: MemberId,
     /// Time between repeats of unanswered offers and recalls.
     pub resend: Micros,
-    /// How long bids are waited for.
+    /// Time to wait for bids.
     pub bid_wait: Micros,
-    /// How many clusters are asked at most.
+    /// Maximum number of clusters sampled for a round of bids.
     pub bidders_max: usize,
-    /// How long a cluster that declined is not asked again for the same replica.
+    /// Time before a cluster that declined a replica is asked about it again.
     pub decline_pause: Micros,
-    /// Seed of the sampling of bidders.
+    /// Seed for sampling bidders.
     pub seed: u64,
-    /// Above every revision of an earlier life of this home, as far as its clock can tell.
+    /// First backup revision of this life. It exceeds those of earlier lives, provided the clock is right.
     pub first_revision: u64,
-    /// What is added to the time a cluster may be silent.
+    /// Safety margins added to the time that a cluster may be silent.
     pub patience: Patience,
-    /// Founded clusters are written down: for hubs, which give out the tokens that found one.
+    /// True if founded clusters are journalled. Hubs need this because they issue the tokens that found a
+    /// cluster.
     pub remembers_clusters: bool,
 }
 
 impl HomeConfig {
-    /// Defaults.
+    /// Returns the default configuration.
     #[must_use]
     pub fn new(id: MemberId, seed: u64) -> Self {
         Self {
@@ -110,28 +113,29 @@ impl HomeConfig {
 pub struct ServiceSpec {
     /// Name.
     pub name: ServiceName,
-    /// Copies wanted.
+    /// Desired number of replicas.
     pub replicas: u32,
-    /// What a copy runs. Its generation is set by the home.
+    /// The workload of each copy. The home sets its generation.
     pub spec: WorkloadSpec,
-    /// Labels its node must have.
+    /// Labels that a copy's node must have.
     pub node_selector: Vec<(String, String)>,
-    /// Labels its cluster must have.
+    /// Labels that a copy's cluster must have.
     pub cluster_selector: Vec<(String, String)>,
-    /// How many copies a change may take away at a time; with 0, none is stopped before another one is ready.
+    /// Maximum number of copies unavailable during a rollout. With 0, a copy stops only after its replacement
+    /// is ready.
     pub max_unavailable: u32,
-    /// Which of two copies stays when a cluster is heard again.
+    /// The rule for choosing between two copies when a lost cluster reconnects.
     pub on_reconnect: OnReconnect,
-    /// Most copies in one place.
+    /// Limits on the number of copies in one location.
     pub spread: SpreadLimits,
-    /// Regions its copies may be in; empty is anywhere.
+    /// Allowed regions; empty allows all.
     pub regions: Vec<String>,
 }
 
 /// An application, ready to be placed. `Debug` leaves out the manifest, which may hold a password.
 #[derive(Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct AppSpec {
-    /// Names, profile, channels. The uid is the one a new application would get.
+    /// Names, profile and channels. The uid is used only if the application is new.
     pub context: AppContext,
     /// Services.
     pub services: Vec<ServiceSpec>,
@@ -149,7 +153,7 @@ impl std::fmt::Debug for AppSpec {
     }
 }
 
-/// What is known of a cluster, from the summary its lead spreads.
+/// A cluster as described by the summary that its lead gossips.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClusterFacts {
     /// Name.
@@ -158,47 +162,47 @@ pub struct ClusterFacts {
     pub lead: MemberId,
     /// The lead's term.
     pub term: Term,
-    /// Sum over its nodes.
+    /// Total capacity of its nodes.
     pub capacity: Resources,
-    /// Sum over its nodes.
+    /// Total free resources of its nodes.
     pub free: Resources,
     /// Labels of the cluster.
     pub labels: BTreeMap<String, String>,
-    /// Round trip to its lead, where measured.
+    /// Round-trip time to its lead, if measured.
     pub round_trip: Option<Micros>,
-    /// Where its lead is in the network.
+    /// Network coordinate of its lead.
     pub coordinate: Option<Coordinate>,
     /// Age of the summary.
     pub age: Micros,
-    /// Whether the lead can be reached now.
+    /// True if the lead is reachable now.
     pub reachable: bool,
-    /// What its lead declares about it.
+    /// Traits of the cluster, as declared by its lead.
     pub traits: ClusterTraits,
 }
 
-/// What a home is told.
+/// An input to the home core.
 #[derive(Debug, Clone, PartialEq)]
 pub enum HomeInput {
-    /// The clusters, as known now.
+    /// The current view of the clusters.
     Clusters(Vec<ClusterFacts>),
-    /// The nodes, as known now: needed while [`Home::wants_nodes`].
+    /// The current view of the nodes; needed only while [`Home::wants_nodes`] is true.
     Nodes(Vec<NodeSeen>),
-    /// A control message of a lead.
+    /// A control message from a lead.
     Message {
-        /// The sender, as its certificate says.
+        /// The sender, authenticated by its certificate.
         from: MemberId,
-        /// Its cluster, as its certificate says.
+        /// The sender's cluster, from its certificate.
         cluster: ClusterName,
         /// The message.
         message: ControlMessage,
     },
-    /// Members that could keep copies now, those to be preferred first.
+    /// Members that are available as keepers, in order of preference.
     Keepers(Vec<MemberId>),
-    /// The other members, as known now.
+    /// The current view of the other members.
     Others(Others),
-    /// A message about a copy of an application, of any member.
+    /// A message about an application's backup, from any member.
     Copy {
-        /// The sender, as its certificate says.
+        /// The sender, authenticated by its certificate.
         from: MemberId,
         /// The message.
         message: ControlMessage,
@@ -207,34 +211,34 @@ pub enum HomeInput {
     Tick,
 }
 
-/// What a home wants done, in this order.
+/// An output of the home core. The shell carries out outputs in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum HomeOutput {
-    /// On disk before anything that follows.
+    /// A record to persist before any later output is carried out.
     Journal(HomeRecord),
-    /// To a lead.
+    /// A message to send to a lead or another home.
     Send {
-        /// Whom.
+        /// The recipient.
         to: MemberId,
-        /// What.
+        /// The message.
         message: ControlMessage,
     },
-    /// Evidence to keep.
+    /// A placement decision for the decision log.
     Decided(Box<Decision>),
-    /// Something people should see.
+    /// An event for operators.
     Note(HomeNote),
 }
 
-/// Something people should see.
+/// An event for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HomeNote {
-    /// A new application, or a new specification of one.
+    /// An application was created or changed; the number is its generation.
     Applied(AppUid, AppName, u64),
-    /// The copy of that generation has not been ready for so long, and the change waits for it.
+    /// A rollout is waiting for a copy: its replica, its generation, and the time it has not been ready.
     Stalled(ReplicaId, u64, Micros),
-    /// A job has done its work.
+    /// A job has finished.
     Finished(ReplicaId),
-    /// All of an application's mandates are back: it is gone.
+    /// An application was removed after all its mandates were returned.
     Removed(AppUid, Namespace, AppName),
     /// A cluster runs a replica.
     Accepted(ReplicaId, ClusterName, NodeName),
@@ -242,67 +246,70 @@ pub enum HomeNote {
     HandedBack(ReplicaId, ClusterName, String),
     /// No cluster can run a replica for now.
     Unplaceable(ReplicaId, String),
-    /// A replica is to leave its cluster, and no other one can run it for now.
+    /// A replica should leave its cluster, but no other cluster can run it for now.
     Stays(ReplicaId, String),
-    /// A cluster has been silent for too long: the replica may go elsewhere. Whether the copy there has surely stopped.
+    /// A cluster has been silent too long, so the replica may run elsewhere. The flag is true if the old copy
+    /// has surely stopped.
     ClusterLost(ReplicaId, ClusterName, bool),
-    /// Of two copies the one in the first cluster stays, and the one in the second goes.
+    /// A replica had two copies: the one in the first cluster stays, and the one in the second is stopped.
     Reconciled(ReplicaId, ClusterName, ClusterName),
-    /// Most clusters are silent at once: none counts as lost.
+    /// Most clusters are silent at once, so none is treated as lost.
     BrakeEngaged(Missing),
-    /// Enough are heard again.
+    /// Enough clusters are reachable again.
     BrakeReleased,
-    /// This home speaks for an application whose home, under that epoch, has been silent for too long.
+    /// This home adopted an application whose former home (with the given epoch) was silent too long.
     AdoptedApp(AppUid, AppName, Epoch),
-    /// It does not, because a service of the application is fenced.
+    /// An application was not adopted because one of its services is fenced.
     NotAdopted(AppUid, AppName),
-    /// A deletion waits for these members to hear of it: they could adopt what is deleted.
+    /// A deletion waits for these members to acknowledge it; otherwise they could adopt the deleted
+    /// application.
     EndWaits(AppUid, AppName, Vec<MemberId>),
-    /// Another home speaks for an application of this one.
+    /// Another home now owns an application of this one, under the given epoch.
     GaveUp(AppUid, AppName, Epoch),
-    /// An application is deleted, because another home has an earlier one of its name.
+    /// An application is being deleted because another home has an earlier one with the same name.
     GaveWay(AppUid, Claim),
-    /// The journal knew less of an application than a keeper or a lead.
+    /// An application was updated from a keeper or a lead because the journal was out of date.
     CaughtUp(AppUid, AppName),
-    /// By an operator's word this home speaks for an application that was under that epoch.
+    /// This home took over an application on an operator's command; the epoch is the former one.
     TookOver(AppUid, AppName, Epoch),
 }
 
-/// A mandate, from the home's side.
+/// The home's state of a mandate.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HomeMandate {
-    /// Its number.
+    /// The mandate's id.
     pub id: MandateId,
-    /// Who has it.
+    /// The cluster that holds the mandate.
     pub cluster: ClusterName,
-    /// The rule.
+    /// The safety rule that decides when the replica may be reassigned.
     pub rule: MandateRule,
-    /// Whether it is wanted back.
+    /// True if the mandate is being recalled.
     pub recalling: bool,
-    /// What the lead last said: generation, node, token.
+    /// Generation, node and token of the copy, as last reported by the lead.
     pub accepted: Option<(u64, NodeName, Token)>,
-    /// How that copy fares, as the lead last said.
+    /// Phase of the copy, as last reported by the lead.
     pub run: Option<RunPhase>,
-    /// Whether its node is being drained.
+    /// Indicates whether the copy's node is being drained.
     pub leaving: Leaving,
-    /// What may be done with the copy now, while it is being changed.
+    /// The permission to replace the copy, while a rollout has picked it.
     pub rolling: Option<Pick>,
-    /// How long its cluster may be silent under any specification it was offered; `None` is for ever.
+    /// Longest time that the cluster may be silent under any specification it was offered; `None` means no
+    /// limit.
     pub limit: Option<Micros>,
-    /// The longest time a copy may take to end under any of these.
+    /// Longest stop grace period of any specification that the cluster was offered.
     pub grace: Micros,
-    /// Its token when its cluster was last heard before it was given to another one.
+    /// The copy's last reported token before the mandate was marked lost.
     pub before: Option<Token>,
-    /// When the lead said that: its term, and the number within it.
+    /// Term and sequence number of the lead's latest report.
     told: Option<(Term, u64)>,
-    /// What it has of its cluster's uplink.
+    /// The replica's reservation on the cluster's uplink.
     pub uplink: UplinkShare,
     next_send: BootTime,
     ask_again: BootTime,
 }
 
 impl HomeMandate {
-    /// One that has not been offered yet.
+    /// Creates a mandate that has not been offered yet.
     fn new(id: MandateId, cluster: ClusterName) -> Self {
         Self {
             id,
@@ -323,43 +330,45 @@ impl HomeMandate {
         }
     }
 
-    /// The node of its copy. A job that has had none is reported under a token without a term.
+    /// Returns the copy's node. A job that has had no node is reported with a token without a term, and gives
+    /// `None`.
     #[must_use]
     pub fn node(&self) -> Option<&NodeName> {
         self.accepted.as_ref().filter(|(.., token)| token.term != Term::default()).map(|(_, node, _)| node)
     }
 }
 
-/// A replica, from the home's side.
+/// The home's state of a replica.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct HomeReplica {
-    /// Its mandate, while a cluster has one.
+    /// The current mandate, if a cluster holds one.
     pub mandate: Option<HomeMandate>,
-    /// Mandates of clusters that were silent for too long, until they are back.
+    /// Mandates of clusters that were silent too long; kept until they are returned.
     pub lost: Vec<HomeMandate>,
-    /// Its place, if its service has one replica for each.
+    /// The node or cluster that the replica is pinned to, if its service runs one replica on each.
     pub pin: Option<Pin>,
-    /// The last generation under which it has done its work.
+    /// The last generation under which the replica finished.
     finished: Option<u64>,
-    /// Why it is nowhere.
+    /// The reason why the replica is not placed.
     pub waiting: Option<String>,
-    /// The same without figures, as it was last made an event.
+    /// The reason last reported in an event, without its figures.
     told_waiting: Option<String>,
     next_mandate: u64,
     last_cluster: Option<ClusterName>,
     next_try: BootTime,
-    /// Since it was last tried in vain, until then.
+    /// Current retry delay: the time from the last failed try to `next_try`.
     pause: Micros,
     declined: BTreeMap<ClusterName, (BootTime, String)>,
-    /// What a copy has left for the next one, and the mandate it came back with.
+    /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
     left: Option<(MandateId, Checkpoint)>,
-    /// Its roll call is over: no cluster has a mandate that the journal lacks.
+    /// True once the roll call has shown that no cluster holds a mandate missing from the journal.
     called: bool,
 }
 
 impl HomeReplica {
-    /// The cluster that had a mandate last, as a snapshot tells it: of those that are out, lost ones first and the present
-    /// one last; where the last number is not among them, whoever had that.
+    /// Sets `last_cluster` to the value that replaying a snapshot would give: the cluster of the current
+    /// mandate, or else of the last lost one. If the latest mandate has been returned and there is no current
+    /// one, the value stays.
     fn settle_last_cluster(&mut self) {
         let last = self.next_mandate.checked_sub(1).map(MandateId);
         let lost = self.lost.last().filter(|_| self.newest() == last);
@@ -368,87 +377,89 @@ impl HomeReplica {
         }
     }
 
-    /// Whether no later mandate was ever given.
+    /// Returns `true` if no later mandate was ever given.
     fn is_last(&self, mandate: MandateId) -> bool {
         self.next_mandate.checked_sub(1) == Some(mandate.0)
     }
 
-    /// The highest number of a mandate that some cluster has.
+    /// Returns the highest mandate id that a cluster still holds.
     fn newest(&self) -> Option<MandateId> {
         self.mandate.iter().chain(&self.lost).map(|held| held.id).max()
     }
 }
 
-/// An application, from its home's side.
+/// The home's state of an application.
 #[derive(Debug, Clone, PartialEq)]
 pub struct App {
-    /// The right to speak for it.
+    /// The epoch under which the home owns the application.
     pub epoch: Epoch,
-    /// Number of its specification.
+    /// Generation of the specification.
     pub generation: u64,
-    /// Its specification.
+    /// The current specification.
     pub spec: AppSpec,
-    /// When it was first applied.
+    /// Time of the first apply.
     pub created: WallTime,
-    /// Whether it is being deleted.
+    /// True if the application is being deleted.
     pub deleting: bool,
-    /// Its replicas.
+    /// The replicas, by service and index.
     pub replicas: BTreeMap<(ServiceName, u32), HomeReplica>,
     bidding: Option<bidding::Bidding>,
-    /// Since when its replicas wait for those of a higher class to be served.
+    /// The time since which its replicas have been waiting behind higher-priority applications.
     held_back: Option<BootTime>,
     kept: copies::Kept,
-    /// The home before this one, until it has heard that it is no more.
+    /// The former home, until it has acknowledged that it was superseded.
     pub former: Option<MemberId>,
-    /// Members that were given a copy, where that gives them a right, and under which epoch: they may adopt it.
+    /// Keepers that may adopt the application, each with the epoch under which it was sent a backup.
     pub kept_by: BTreeMap<MemberId, Epoch>,
-    /// Whether another home speaks for it now, and this one only takes back what that one does not know of.
+    /// True if another home now owns the application, and this one only recalls the mandates unknown to that
+    /// home.
     pub retired: bool,
-    /// All members that were given a copy: a home that starts asks them.
+    /// All members that were sent a backup; the home asks them when it starts.
     given_to: BTreeSet<MemberId>,
     inquiry: Option<inquiry::Inquiry>,
-    /// It comes from a journal or a copy, which may lack mandates.
+    /// True if the application was restored from a journal or backup, which may lack mandates.
     inherited: bool,
-    /// First moment in which a cluster could be asked about it.
+    /// The first time at which any cluster could be asked about the application.
     roll_call_since: Option<BootTime>,
-    /// An operator has made this its home.
+    /// True if an operator had this home take over the application.
     taken_over: bool,
-    /// Another application of its name, and since when that is heard of.
+    /// Another application with the same name, and the time it was first seen.
     rival: Option<(Claim, BootTime)>,
-    /// A lead has said that the name is taken, in these words; and until when that holds for all replicas.
+    /// A lead's refusal because the name is taken, and the time until which it blocks all replicas.
     name_refused: Option<(String, BootTime)>,
-    /// Until then it counts as just created.
+    /// The application counts as newly created until this time.
     new_until: BootTime,
-    /// Changes that wait for a new copy, by service.
+    /// Rollouts that are waiting for a new copy, by service.
     stalls: BTreeMap<ServiceName, rollout::Stall>,
 }
 
-/// Which applications are looked at.
+/// The range of applications that a pass covers.
 type Scope = (Bound<AppUid>, Bound<AppUid>);
 const ALL: Scope = (Bound::Unbounded, Bound::Unbounded);
 
-/// See the module.
+/// The home core: the state machine that owns applications and stores backups for other homes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Home {
     config: HomeConfig,
     apps: BTreeMap<AppUid, App>,
     clusters: BTreeMap<ClusterName, ClusterFacts>,
-    /// Clusters that take nothing new, and whose replicas are to move.
+    /// Clusters being drained: they get no new replicas, and their replicas are moved away.
     drained: BTreeSet<ClusterName>,
     next_request: u64,
-    /// Plans under way, by request.
+    /// Plans in progress, by request id.
     plans: BTreeMap<u64, plan::Planning>,
     next_plan: u64,
-    /// Copies kept for other homes.
+    /// Backups stored for other homes.
     copies: BTreeMap<AppUid, Copy>,
     keepers: Vec<MemberId>,
-    /// Copies of deleted applications that members are yet to drop: under which epoch, and when they are told again.
+    /// Backups of deleted applications that keepers have yet to drop, with the epoch and the time of the next
+    /// `Drop`.
     partings: BTreeMap<(AppUid, MemberId), (Epoch, BootTime)>,
-    /// Leads that ask whether this home is there, by cluster.
+    /// Contact state of each cluster whose lead watches this home.
     contacts: BTreeMap<ClusterName, HomeContact>,
     brake: brake::HomeBrake,
     watching: adoption::Watching,
-    /// When all applications are looked at again.
+    /// Time of the next full pass over all applications.
     looks_at: BootTime,
     tombstones: tombstones::Tombstones,
     /// Clusters that have had a lead, and were not declared lost since.
@@ -456,9 +467,9 @@ pub struct Home {
     written_off: write_off::WrittenOff,
     history: history::History,
     nodes: pins::Nodes,
-    /// Time of the next questions to keepers.
+    /// Time of the next inquiry to keepers.
     asks_at: BootTime,
-    /// Time of the next word to leads about applications taken over.
+    /// Time of the next announcement of take-overs to leads.
     announces_at: BootTime,
 }
 
@@ -466,7 +477,7 @@ impl Home {
     /// Restores a home from its journal.
     #[must_use]
     pub fn recover(config: HomeConfig, records: &[HomeRecord]) -> Self {
-        // A late bid for an earlier process must not pass for an answer to this one.
+        // A late bid for an earlier process must not be mistaken for an answer to this one.
         let next_request = config.first_revision + 1;
         let mut home = Self {
             config,
@@ -495,7 +506,7 @@ impl Home {
             home.replay(record);
         }
         for app in home.apps.values_mut() {
-            // Nothing has been sent in this life, and its first revision is above those of all earlier ones.
+            // No backup has been sent in this life, whose first revision exceeds those of all earlier lives.
             app.kept.revision = home.config.first_revision;
             app.kept.specified = home.config.first_revision;
             app.inherited = true;
@@ -511,10 +522,10 @@ impl Home {
         self.handle_all(now, vec![input], out);
     }
 
-    /// Feeds inputs that have come together.
+    /// Feeds a batch of inputs.
     ///
-    /// Most say how a replica fares: then only its application is looked at. What time alone brings about is looked at by the next
-    /// tick, or the cost of a home would grow with the square of what runs.
+    /// Most inputs report on one replica, and only its application is then processed. Purely time-driven work
+    /// waits for the next tick; otherwise a home's cost would grow with the square of the number of replicas.
     pub fn handle_all(&mut self, now: BootTime, inputs: Vec<HomeInput>, out: &mut Vec<HomeOutput>) {
         let mut concerned = Some(BTreeSet::new());
         for input in inputs {
@@ -536,7 +547,7 @@ impl Home {
         }
     }
 
-    /// The only application that anything may have to be done with because of an input.
+    /// Returns the application that an input affects, if it affects only one.
     fn concerns(&self, input: &HomeInput) -> Option<AppUid> {
         use ControlMessage as M;
         let HomeInput::Message { message, .. } = input else { return None };
@@ -647,7 +658,7 @@ impl Home {
     }
 
     fn look_at(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
-        // Here, not only where a specification changes: a crash may have come between the change and its recalls.
+        // Done in every pass, not only on apply: the home may have crashed between a change and its recalls.
         self.recall_what_is_unwanted(now, scope, out);
         if scope == ALL {
             self.declare_lost(now, out);
@@ -664,7 +675,7 @@ impl Home {
         self.apps.iter().map(|(uid, app)| (*uid, app))
     }
 
-    /// The clusters as known.
+    /// Returns the known clusters.
     pub fn clusters(&self) -> impl Iterator<Item = &ClusterFacts> {
         self.clusters.values()
     }
@@ -678,7 +689,7 @@ impl Home {
             .min_by_key(|(_, app)| app.deleting)
     }
 
-    /// When [`HomeInput::Tick`] is due next.
+    /// Returns the time at which the next [`HomeInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
         let mut next = if self.apps.is_empty() { now + Micros::from_secs(1) } else { self.looks_at };

@@ -1,5 +1,6 @@
-//! One name, one application. Homes take names without asking each other, so two may take the same one: the application with
-//! the higher epoch, which is the later one, gives way as soon as its home hears of the other.
+//! Resolves name conflicts between applications. Homes accept names without coordination, so two may accept
+//! the same one. The application with the higher epoch, which is the later one, is deleted once its home
+//! learns of the other.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +15,15 @@ use super::inquiry::INQUIRY_MAX;
 use super::{Adoptable, App, Home, HomeNote, HomeOutput, HomeRecord};
 use crate::rules::Rule;
 
-/// An application gives way to a claim that lasts so long: the other home may have come from a
-/// backup, and be about to learn that its application was deleted.
+/// Time that a rival claim must last before the application is deleted. The other home may have been restored
+/// from a backup, and be about to learn that its own application was deleted.
 const PATIENCE: Micros = Micros(INQUIRY_MAX.0 + 1_000_000);
-/// One that was just created waits only for news that are under way.
+/// The shorter wait for a newly created application, which only covers updates in flight.
 const PATIENCE_OF_THE_NEW: Micros = Micros::from_millis(500);
-/// An application counts as just created for so long.
+/// Time for which an application counts as newly created.
 pub(super) const NEW_FOR: Micros = Micros::from_secs(5);
 
-/// An application that a living member speaks for.
+/// A live member's claim to own an application and its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
     /// Namespace.
@@ -31,20 +32,20 @@ pub struct Claim {
     pub name: AppName,
     /// Uid.
     pub uid: AppUid,
-    /// Its home's right.
+    /// The epoch under which the member owns the application.
     pub epoch: Epoch,
-    /// It is being deleted.
+    /// True if the application is being deleted.
     pub deleting: bool,
 }
 
 impl App {
-    /// The other application of its name, if its home has heard of one.
+    /// Returns the other application with the same name, if the home knows of one.
     #[must_use]
     pub fn rival(&self) -> Option<&Claim> {
         self.rival.as_ref().map(|(claim, _)| claim)
     }
 
-    /// The reason why no cluster is given a further replica now.
+    /// Returns the reason why a name conflict blocks further mandates, if it does.
     fn contested(&self) -> Option<String> {
         let rival = self.rival().filter(|_| Adoptable::of(self).fenced)?;
         Some(format!(
@@ -53,7 +54,7 @@ impl App {
         ))
     }
 
-    /// A reason against every cluster: a copy of that name may run somewhere.
+    /// Returns a reason that rules out every cluster because a copy with this name may be running somewhere.
     pub(super) fn veto(&self, now: BootTime, replica: &ReplicaId, bidding: &Bidding) -> Option<String> {
         if let Some(cluster) = self.may_run_unleased(&replica.service, replica.index) {
             return Some(format!(
@@ -87,7 +88,8 @@ impl App {
         self.contested().or_else(|| refused.map(|(why, _)| why.clone()))
     }
 
-    /// One refusal holds back all of an application that runs nowhere yet: its rival's other replicas may be between clusters.
+    /// Blocks all replicas of an unplaced application if one was refused for its name: the rival's other
+    /// replicas may be moving between clusters.
     pub(super) fn note_refused_name(&mut self, now: BootTime, bidding: &Bidding) {
         let mut refusals = bidding.answers.values().flatten().filter_map(|line| line.answer.as_ref().err());
         if let Some(why) = refusals.find(|why| why.starts_with(NAME_TAKEN)).filter(|_| !self.is_placed()) {
@@ -101,7 +103,7 @@ impl App {
 }
 
 impl Home {
-    /// Sets the names of this home against the claims of others.
+    /// Checks this home's application names against the claims of other members.
     pub(super) fn settle_names(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         if self.apps.is_empty() || !Rule::LaterHomeGivesWay.holds() {
             return;
@@ -134,7 +136,8 @@ impl Home {
                     records.push(HomeRecord::Deleting { app: *uid });
                     notes.push(HomeNote::GaveWay(*uid, (*rival).clone()));
                 }
-                // The later one may have run first: storage that has seen its token must accept this one's.
+                // The later application may have run first. Raise the epoch so that storage that has seen its
+                // token accepts this one's.
                 (None, Some((gone, _)))
                     if gone.epoch > app.epoch
                         && others.alive.contains(&gone.epoch.owner)
@@ -151,7 +154,8 @@ impl Home {
         out.extend(notes.into_iter().map(HomeOutput::Note));
     }
 
-    /// The home of an earlier application with the name of `uid`. A copy tells of it before gossip does.
+    /// Returns the home of an earlier application with the same name as `uid`. A backup may reveal it before
+    /// gossip does.
     #[must_use]
     pub fn earlier_home(&self, uid: AppUid) -> Option<MemberId> {
         let app = self.apps.get(&uid)?;
@@ -168,14 +172,14 @@ impl Home {
         heard.map(|rival| rival.epoch.owner).or(kept.map(|(_, copy)| copy.epoch.owner))
     }
 
-    /// This home has deleted the application.
+    /// Returns `true` if this home has deleted the application.
     #[must_use]
     pub fn has_deleted(&self, app: AppUid) -> bool {
         self.tombstones.of(app).is_some_and(|epoch| epoch.owner == self.config.id)
     }
 
-    /// A home takes a name again only after a deletion: of two own applications that a keeper's copy has brought together,
-    /// the earlier one is void.
+    /// Deletes all but the latest of this home's applications with the same name as `uid`. A home reuses a
+    /// name only after a deletion, so an earlier application restored from a backup is void.
     pub(super) fn delete_earlier_namesakes(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
         let name = |app: &App| (app.spec.context.namespace.clone(), app.spec.context.name.clone());
         let Some(wanted) = self.apps.get(&uid).map(name) else { return };

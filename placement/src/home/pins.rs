@@ -1,7 +1,8 @@
-//! Services with one replica for each matching node or cluster: the home pins a replica to every such place.
+//! Services with one replica per matching node or cluster. The home pins a replica to each such target.
 //!
-//! A place gets its replica when it is heard and could take it. It loses it only by somebody's word: other labels, a drain,
-//! `node forget`, `cluster lost`. A place that is silent, or not known since a restart, keeps it.
+//! A target gets its replica once it is reachable and able to run it. It loses the replica only through an
+//! explicit change: different labels, a drain, `node forget` or `cluster lost`. A target that is silent, or
+//! not seen since a restart, keeps it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,26 +15,26 @@ use codeco_protocol::messages::{Demand, NodeFacts};
 use super::{App, ClusterFacts, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::lead::{has_labels, takes};
 
-/// Most places of one service.
+/// Maximum number of pins per service.
 const PINS_MAX: usize = 10_000;
 
-/// The place of a replica.
+/// The cluster or node that a replica is pinned to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Pin {
-    /// Its cluster.
+    /// The cluster.
     pub cluster: ClusterName,
-    /// Its node, and the member that had this name last.
+    /// The node's name, and the last member with that name; `None` for a pin to a cluster.
     pub node: Option<(NodeName, MemberId)>,
 }
 
-/// A node in its own words.
+/// A node as described by its own published facts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeSeen {
     /// Its cluster.
     pub cluster: ClusterName,
     /// The member.
     pub id: MemberId,
-    /// Name, labels, upkeep.
+    /// Name, labels and maintenance state.
     pub facts: NodeFacts,
 }
 
@@ -45,7 +46,8 @@ impl Pin {
         (&self.cluster, self.node.as_ref().map(|(name, _)| name))
     }
 
-    /// A mandate is for another place, as after a restore from an old backup.
+    /// Returns `true` if the mandate is for another cluster or node, as can happen after restoring an old
+    /// backup.
     pub(super) fn excludes(&self, held: &HomeMandate) -> bool {
         held.cluster != self.cluster || self.place().1.zip(held.node()).is_some_and(|(own, its)| own != its)
     }
@@ -58,7 +60,7 @@ impl App {
         all.map(|((_, index), entry)| (*index, entry))
     }
 
-    /// The indices of the replicas that are wanted of a service.
+    /// Returns the indices of a service's desired replicas.
     pub fn wanted(&self, service: &ServiceSpec) -> impl Iterator<Item = u32> {
         let pinned = self
             .entries(&service.name)
@@ -66,7 +68,7 @@ impl App {
         (0..service.replicas).chain(pinned.map(|(index, _)| index))
     }
 
-    /// Their number.
+    /// Returns the number of a service's desired replicas.
     #[must_use]
     pub fn count_wanted(&self, service: &ServiceSpec) -> u32 {
         u32::try_from(self.wanted(service).count()).unwrap_or(u32::MAX)
@@ -86,7 +88,7 @@ impl App {
     pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {
         let entry = self.replicas.entry(key).or_default();
         if entry.pin.as_ref().map(Pin::place) != pin.as_ref().map(Pin::place) && entry.mandate.is_none() {
-            // The index may have stood for another place.
+            // The index may have been pinned to another target before.
             (entry.finished, entry.left, entry.waiting) = (None, None, None);
         }
         entry.pin = pin;
@@ -94,7 +96,7 @@ impl App {
 }
 
 impl Home {
-    /// Some service has one replica for each node.
+    /// Returns `true` if any service has one replica per node.
     #[must_use]
     pub fn wants_nodes(&self) -> bool {
         self.apps
@@ -103,7 +105,8 @@ impl Home {
             .any(|service| service.spec.each() == Some(Each::Node))
     }
 
-    /// As [`HomeInput::Nodes`](super::HomeInput::Nodes), without anything happening.
+    /// Updates the known nodes like [`HomeInput::Nodes`](super::HomeInput::Nodes), but without acting on
+    /// them.
     pub fn see_nodes(&mut self, nodes: Vec<NodeSeen>) {
         self.nodes =
             nodes.into_iter().map(|node| ((node.cluster.clone(), node.facts.name.clone()), node)).collect();
@@ -119,7 +122,7 @@ impl Home {
         records.into_iter().for_each(|record| self.record(record, out));
     }
 
-    /// The replicas whose pins are to change.
+    /// Returns the pins to set or remove, by replica.
     pub(super) fn pin_changes(&self, app: &App) -> BTreeMap<(ServiceName, u32), Option<Pin>> {
         let mut changes = BTreeMap::new();
         let mut pinned: BTreeMap<&ServiceName, BTreeSet<_>> = BTreeMap::new();
@@ -142,7 +145,7 @@ impl Home {
         changes
     }
 
-    /// A pin as it is to be from now on; nothing if its place is to lose its replica.
+    /// Returns the updated pin, or `None` if its target should lose the replica.
     fn kept_pin(&self, service: &ServiceSpec, pin: &Pin) -> Option<Pin> {
         let is_closed =
             self.drained.contains(&pin.cluster) || self.written_off.clusters.contains(&pin.cluster);
@@ -160,7 +163,7 @@ impl Home {
         }
     }
 
-    /// The places that could take a replica of the service and have none.
+    /// Returns the targets that could run a replica of the service and have none.
     fn open_places(
         &self,
         app: &App,
@@ -192,7 +195,8 @@ impl Home {
     }
 }
 
-/// Gives each new place an index: that of a copy which is there already, so that it runs on; or the lowest that is free.
+/// Assigns each new pin an index: that of a copy already on the target, so that it keeps running, or else the
+/// lowest free one.
 fn give_indices(
     app: &App,
     service: &ServiceName,
@@ -226,7 +230,8 @@ impl NodeSeen {
 }
 
 impl ClusterFacts {
-    /// It has the labels that a service asks for, and is in no region that the service excludes.
+    /// Returns `true` if the cluster has the labels that the service requires and is not in an excluded
+    /// region.
     fn suits(&self, service: &ServiceSpec) -> bool {
         let region = self.labels.get(REGION_LABEL).filter(|_| !service.regions.is_empty());
         service.cluster_selector.iter().all(|(key, value)| self.labels.get(key) == Some(value))

@@ -1,5 +1,4 @@
-//! What applying a specification would do, found out by the same bids and the same choice, and then forgotten: nothing
-//! is written down and nothing reserved.
+//! Dry run of an apply. A plan uses the same bids and the same choice, but journals and reserves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,71 +15,72 @@ use crate::decision::Decision;
 use crate::feasibility;
 use crate::score::{self, Ranking};
 
-/// Most plans under way at a time.
+/// Maximum number of plans in progress.
 pub const PLANS_MAX: usize = 16;
-/// Requests of plans are told from those of placements by this bit.
+/// The bit that distinguishes a plan's request id from a real placement's.
 const PLAN_BIT: u64 = 1 << 63;
-/// A plan that nobody has fetched is forgotten after this.
+/// Time after which an unfetched plan is discarded.
 const FORGOTTEN_AFTER: Micros = Micros::from_secs(30);
 
-/// What would become of a replica.
+/// The effect that an apply would have on a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlanAction {
-    /// It is new.
+    /// The replica is new.
     Create,
-    /// Its service has changed: it is replaced by a copy elsewhere in its cluster, or in its place.
+    /// The replica's service has changed: its copy is replaced, on the same node or another one in its
+    /// cluster.
     Change,
-    /// It stays as it is.
+    /// The replica is unchanged.
     Keep,
-    /// It goes.
+    /// The replica is removed.
     Remove,
-    /// No node can take it now.
+    /// No node can run the replica now.
     Wait,
 }
 
 /// One replica of a plan.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Planned {
-    /// Which.
+    /// The replica.
     pub replica: ReplicaId,
-    /// What would become of it.
+    /// The effect of the apply.
     pub action: PlanAction,
-    /// Where it is now.
+    /// Current cluster and node.
     pub from: Option<(ClusterName, Option<NodeName>)>,
-    /// Where it would go.
+    /// Planned cluster and node.
     pub to: Option<(ClusterName, Option<NodeName>)>,
-    /// How the cluster would be chosen.
+    /// The decision that would choose the cluster.
     pub decision: Option<Decision>,
-    /// Why, for people.
+    /// Human-readable reason.
     pub why: String,
 }
 
-/// A plan.
+/// The result of a dry run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
-    /// Generation that applying would make; the present one if nothing would change.
+    /// The generation after the apply; the current one if nothing would change.
     pub generation: u64,
-    /// Every replica wanted or there, in order.
+    /// Every desired or existing replica, in order.
     pub replicas: Vec<Planned>,
     /// Clusters that were asked and have not answered.
     pub silent: Vec<ClusterName>,
 }
 
-/// A plan under way.
+/// A plan that is waiting for bids.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Planning {
-    /// The application as it is.
+    /// The application before the apply.
     before: Option<App>,
-    /// As it would be.
+    /// The application after the apply.
     app: App,
     pub(super) bidding: Bidding,
-    /// All clusters are asked, because a sample had too little room.
+    /// True if all clusters were asked because the sample had too little room.
     widened: bool,
 }
 
 impl Home {
-    /// Asks clusters for bids on `spec`, as applying it would. `None` if too many plans are under way; otherwise ask
-    /// [`Home::finish_plan`] until it answers.
+    /// Starts a plan by requesting bids for `spec`, as an apply would. Returns the request id with which to
+    /// poll [`Home::finish_plan`], or `None` if too many plans are in progress.
     pub fn begin_plan(&mut self, now: BootTime, mut spec: AppSpec, out: &mut Vec<HomeOutput>) -> Option<u64> {
         self.plans.retain(|_, plan| now < plan.bidding.until + FORGOTTEN_AFTER);
         if self.plans.len() >= PLANS_MAX {
@@ -106,7 +106,7 @@ impl Home {
         }
         let before = before.map(|(_, app)| app);
         let held = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
-        // What stays as it is needs no place.
+        // Unchanged replicas need no bids.
         let is_open = |key: &&(ServiceName, u32)| {
             let changes = || {
                 before.as_ref().is_none_or(|before| before.generation_of(&key.0) != app.generation_of(&key.0))
@@ -115,7 +115,7 @@ impl Home {
         };
         let mut wanted: Vec<(ServiceName, u32)> = app.replicas.keys().filter(is_open).cloned().collect();
         wanted.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
-        // The sample that the next round of bids would ask.
+        // Use the sample that the next real round of bids would use.
         let bidders = self.bidders(&app, &wanted, self.next_request);
         self.next_plan += 1;
         let request = PLAN_BIT | self.next_plan;
@@ -137,7 +137,8 @@ impl Home {
         let request = bidding.request;
         for facts in bidders {
             let context = app.spec.context.clone();
-            // What runs in another cluster is replaced there: here it would take room that nobody else gets.
+            // A copy in another cluster is replaced there; asking here would make this cluster count room
+            // that is never used.
             let is_asked =
                 |key: &&(ServiceName, u32)| held(key).is_none_or(|held| held.cluster == facts.name);
             let keys: Vec<(ServiceName, u32)> = bidding.wanted.iter().filter(is_asked).cloned().collect();
@@ -152,7 +153,7 @@ impl Home {
         self.plans.insert(request, planning);
     }
 
-    /// The plan, once all bids are in or their time is over. A plan is given out once.
+    /// Returns the plan once all bids have arrived or timed out. Each plan is returned only once.
     pub fn finish_plan(&mut self, now: BootTime, request: u64, out: &mut Vec<HomeOutput>) -> Option<Plan> {
         if !self.plans.get(&request)?.bidding.is_ripe(now) {
             return None;
@@ -172,7 +173,7 @@ impl Home {
         if planning.widened || others.is_empty() || !plan.replicas.iter().any(is_open) {
             return Some(plan);
         }
-        // The home would ask sample after sample.
+        // A real apply would keep trying new samples, so ask all remaining clusters.
         self.ask_for_plan(now, Planning { widened: true, ..planning }, &others, out);
         None
     }
@@ -183,7 +184,7 @@ impl Home {
         let mut plan = Plan { generation: app.generation, replicas: Vec::new(), silent: Vec::new() };
         plan.silent.extend(bidding.asked.iter().filter(|name| !bidding.answers.contains_key(*name)).cloned());
         let mut keys: Vec<(ServiceName, u32)> = app.replicas.keys().cloned().collect();
-        // Those that follow others come after them, as they would.
+        // Followers are placed after their leaders, as in a real apply.
         keys.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
         for key in keys {
             let replica = ReplicaId { app: uid, service: key.0.clone(), index: key.1 };
@@ -253,7 +254,7 @@ impl Home {
         let node =
             bidding.line(&cluster, &replica).and_then(|l| l.answer.as_ref().ok()).map(|(_, n)| n.clone());
         if let Some(entry) = app.replicas.get_mut(key) {
-            // So that the next one sees this one there, as it would.
+            // Record the planned mandate so that later replicas take it into account, as in a real apply.
             entry.mandate = Some(HomeMandate::new(MandateId(entry.next_mandate.max(1)), cluster.clone()));
         }
         let why = decision.cause.clone();
@@ -262,7 +263,7 @@ impl Home {
     }
 }
 
-/// A replica whose service has changed stays in its cluster, where there is room for the new copy.
+/// Plans a replica whose service has changed. It stays in its cluster, on a node with room for the new copy.
 fn plan_change(
     held: &HomeMandate,
     replica: ReplicaId,
@@ -314,8 +315,8 @@ impl Bidding {
         self.answers.get(cluster)?.iter().find(|line| line.replica == *replica)
     }
 
-    /// Each cluster has bid as if it got all replicas. The room that the others have counted for one that goes to `chosen` is
-    /// free for a later one, which they have refused for want of it.
+    /// Each cluster bids as if it got all replicas. Once `replica` goes to `chosen`, this passes the room
+    /// that other clusters counted for it to a later replica that they refused for lack of room.
     fn pass_on(&mut self, app: &App, replica: &ReplicaId, chosen: &ClusterName) {
         let Some(own) = app.service(&replica.service) else { return };
         for (_, lines) in self.answers.iter_mut().filter(|(cluster, _)| *cluster != chosen) {
@@ -343,7 +344,7 @@ impl Bidding {
         }
     }
 
-    /// Whether nothing is to come of it.
+    /// Returns `true` if this round belongs to a dry run.
     pub(super) fn is_plan(&self) -> bool {
         self.request & PLAN_BIT != 0
     }

@@ -1,4 +1,4 @@
-//! What a home writes down before it acts.
+//! The home's journal records, which are persisted before it acts, and their replay.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::checkpoint::Checkpoint;
@@ -17,21 +17,21 @@ pub enum HomeRecord {
     Applied {
         /// The application.
         app: AppUid,
-        /// The right to speak for it.
+        /// The epoch under which the home owns it.
         epoch: Epoch,
-        /// Number of the specification.
+        /// Generation of the specification.
         generation: u64,
         /// The specification.
         spec: AppSpec,
-        /// When it was first applied.
+        /// Time of the first apply.
         created: WallTime,
     },
-    /// An application is to go.
+    /// The deletion of an application has started.
     Deleting {
         /// The application.
         app: AppUid,
     },
-    /// All its mandates are back: it is gone.
+    /// An application was removed after all its mandates were returned.
     Removed {
         /// The application.
         app: AppUid,
@@ -45,7 +45,7 @@ pub enum HomeRecord {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// It is offered to the lead of a term.
+    /// A mandate is offered to the lead of a term.
     Offered {
         /// The replica.
         replica: ReplicaId,
@@ -54,166 +54,166 @@ pub enum HomeRecord {
         /// The term.
         term: Term,
     },
-    /// It is wanted back.
+    /// A mandate is being recalled.
     Recalling {
         /// The replica.
         replica: ReplicaId,
         /// The mandate.
         mandate: MandateId,
     },
-    /// It is back.
+    /// A mandate was returned.
     HandedBack {
         /// The replica.
         replica: ReplicaId,
         /// The mandate.
         mandate: MandateId,
     },
-    /// Its lead may replace the copy, or that is over.
+    /// A mandate's lead is permitted to replace the copy, or the permission has ended.
     Rolling {
         /// The replica.
         replica: ReplicaId,
         /// The mandate.
         mandate: MandateId,
-        /// What may be done; `None` once the new copy is there.
+        /// The permission; `None` once the new copy is serving.
         pick: Option<Pick>,
     },
-    /// A cluster takes nothing new and what it has is to move elsewhere, or that is over.
+    /// A cluster's drain has started or ended.
     ClusterDrained {
         /// The cluster.
         cluster: ClusterName,
-        /// Which of both.
+        /// True if the drain has started.
         drained: bool,
     },
-    /// How long the cluster of a mandate may be silent, and how long a copy there may take to end, under any
-    /// specification it is offered.
+    /// A mandate's silence limit and stop grace period: the longest of any specification that its cluster was
+    /// offered.
     Bounded {
         /// The replica.
         replica: ReplicaId,
         /// The mandate.
         mandate: MandateId,
-        /// How long; `None` is for ever.
+        /// Time that the cluster may be silent; `None` means no limit.
         limit: Option<Micros>,
-        /// How long at most.
+        /// Maximum time that a copy takes to stop.
         grace: Micros,
     },
-    /// A mandate's cluster has been silent for too long, or is lost by an operator's word: another one may get the
-    /// replica.
+    /// A mandate's cluster was silent too long, or an operator declared it lost. The replica may go to
+    /// another cluster.
     Lost {
         /// The replica.
         replica: ReplicaId,
         /// The mandate.
         mandate: MandateId,
-        /// Whether it is wanted back as soon as its cluster is heard.
+        /// True if the mandate is recalled as soon as its cluster is reachable.
         recalled: bool,
     },
-    /// Of two copies in different clusters one stays: all other mandates are wanted back.
+    /// One of a replica's copies in different clusters was chosen to stay; all other mandates are recalled.
     Reconciled {
         /// The replica.
         replica: ReplicaId,
         /// The mandate that stays.
         keep: MandateId,
     },
-    /// A copy of another home's application is kept.
+    /// A backup of another home's application was stored.
     Copied {
         /// The application.
         app: AppUid,
-        /// The home's right.
+        /// The epoch under which the other home owns it.
         epoch: Epoch,
-        /// How new it is.
+        /// The backup's revision.
         revision: u64,
-        /// Its records, as they travel.
+        /// The application's encoded records.
         records: Opaque,
     },
-    /// That application is gone.
+    /// A stored backup was dropped.
     CopyDropped {
         /// The application.
         app: AppUid,
     },
-    /// An application of which a copy was kept is this home's from now on.
+    /// This home adopted an application from its stored backup.
     Adopted {
         /// The application.
         app: AppUid,
-        /// This home's right.
+        /// This home's new epoch.
         epoch: Epoch,
-        /// The home before.
+        /// The former home.
         former: MemberId,
-        /// The copy, as it had come.
+        /// The backup, as received.
         records: Opaque,
     },
-    /// The home before this one has yet to hear of it, or has.
+    /// Sets or clears the former home that has yet to acknowledge being superseded.
     Succeeds {
         /// The application.
         app: AppUid,
-        /// Who has yet to hear.
+        /// The former home; `None` once it has acknowledged.
         former: Option<MemberId>,
     },
-    /// A member is given a copy that it may adopt.
+    /// A member is sent a backup from which it may adopt the application.
     KeptBy {
         /// The application.
         app: AppUid,
-        /// Who.
+        /// The keeper.
         member: MemberId,
-        /// Under which epoch.
+        /// The epoch of the backup.
         epoch: Epoch,
     },
-    /// Another home speaks for an application: this one only takes back what that one does not know of.
+    /// Another home now owns an application; this one only recalls the mandates unknown to that home.
     Retired {
         /// The application.
         app: AppUid,
-        /// Mandates that are the other one's from now on.
+        /// Mandates known to both homes, which pass to the new one.
         common: Vec<(ReplicaId, MandateId)>,
     },
-    /// What came back with a mandate, for the next copy.
+    /// A checkpoint for the next copy was returned with a mandate.
     Left {
         /// The replica.
         replica: ReplicaId,
         /// The mandate.
         mandate: MandateId,
-        /// What a copy has left.
+        /// The checkpoint that the copy left.
         checkpoint: Checkpoint,
     },
-    /// A member is given a copy.
+    /// A member is sent a backup.
     GivenTo {
         /// The application.
         app: AppUid,
         /// The keeper.
         member: MemberId,
     },
-    /// A keeper's copy replaces all that the journal says of an application.
+    /// A keeper's backup replaces all of the journal's state for an application.
     Restored {
         /// The application.
         app: AppUid,
-        /// This home's right: above the copy's if an operator has it taken over.
+        /// This home's epoch; higher than the backup's in a take-over.
         epoch: Epoch,
-        /// The copy.
+        /// The backup.
         records: Opaque,
     },
-    /// An application was taken over, as a snapshot tells it.
+    /// In snapshots only: marks an application as taken over.
     TakenOver {
         /// The application.
         app: AppUid,
     },
-    /// An application is gone, as a snapshot tells it.
+    /// In snapshots only: the tombstone of a deleted application.
     Tombstone {
         /// The application.
         app: AppUid,
         /// Its last epoch.
         epoch: Epoch,
     },
-    /// A cluster has an electorate, or is lost by an operator's word.
+    /// A cluster has an electorate, or an operator declared it lost.
     Founded {
         /// The cluster.
         cluster: ClusterName,
-        /// Which of both.
+        /// True if founded, false if declared lost.
         founded: bool,
     },
-    /// An earlier manifest of an application, as a snapshot tells it.
+    /// In snapshots only: an earlier manifest of an application.
     Earlier {
         /// The application.
         app: AppUid,
-        /// Its last number.
+        /// The last generation with this manifest.
         generation: u64,
-        /// In JSON.
+        /// The manifest, in JSON.
         manifest: Opaque,
     },
     /// A deletion does not wait for a mandate, because its cluster was declared lost.
@@ -225,17 +225,18 @@ pub enum HomeRecord {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// A replica stands for a place, or no longer. Members that do not know this record keep no copy of its application.
+    /// A replica was pinned or unpinned. Members whose version lacks this record store no backup of the
+    /// application.
     Pinned {
         /// The replica.
         replica: ReplicaId,
-        /// The place.
+        /// The pin; `None` removes it.
         pin: Option<Pin>,
     },
 }
 
 impl HomeRecord {
-    /// The application of this home that it changes.
+    /// Returns the application whose backup this record changes, if any.
     pub(super) fn app(&self) -> Option<AppUid> {
         match self {
             Self::Applied { app, .. }
@@ -253,7 +254,7 @@ impl HomeRecord {
             | Self::Lost { replica, .. }
             | Self::Pinned { replica, .. }
             | Self::Reconciled { replica, .. } => Some(replica.app),
-            // The members that keep copies never place it.
+            // Checkpoints are left out of backups, because keepers never place the replica.
             Self::Removed { .. }
             | Self::Left { .. }
             | Self::GivenTo { .. }
@@ -399,7 +400,7 @@ impl Home {
                 }
                 for held in &mut entry.lost {
                     held.recalling = true;
-                    // What is asked back is not changed any more, as a snapshot tells it.
+                    // A recalled mandate has no pick, as after replaying a snapshot.
                     held.rolling = None;
                     held.next_send = BootTime(0);
                 }
@@ -465,7 +466,7 @@ impl Home {
         entry.mandate.iter_mut().chain(&mut entry.lost).find(|held| held.id == mandate)
     }
 
-    /// The records that stand for the present state: a compacted journal.
+    /// Returns records that reproduce the current state, for compacting the journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<HomeRecord> {
         let drained =
@@ -495,14 +496,14 @@ impl Home {
         records
     }
 
-    /// The records that stand for one application; none if it is not known.
+    /// Returns the records that describe one application; empty if it is unknown.
     #[must_use]
     pub fn records_of(&self, uid: AppUid) -> Vec<HomeRecord> {
         self.apps.get(&uid).map(|app| app.records(uid)).unwrap_or_default()
     }
 
-    /// An application of another home, from the records that stand for it and what that home last heard of its copies.
-    /// `None` if the records are not such as a home writes for one application.
+    /// Rebuilds another home's application from its records and the reported state of its copies. Returns
+    /// `None` if the records are not valid for a single application.
     #[must_use]
     pub fn app_of(uid: AppUid, records: &[HomeRecord], heard: &[Heard]) -> Option<App> {
         if !super::foreign::stand_for(uid, records) {
@@ -549,7 +550,8 @@ impl App {
         }
     }
 
-    /// The records that stand for it. Keepers of the version before read them too.
+    /// Returns the records that describe the application. Keepers of the previous version must be able to
+    /// read them.
     pub(super) fn records(&self, uid: AppUid) -> Vec<HomeRecord> {
         let mut records = Vec::new();
         records.push(HomeRecord::Applied {
@@ -590,7 +592,7 @@ fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<
         records.push(HomeRecord::Lost { replica: replica(), mandate: held.id, recalled: held.recalling });
     }
     if entry.next_mandate > 0 && entry.newest() != Some(MandateId(entry.next_mandate - 1)) {
-        // Numbers are never used twice, so the last one is kept even if no cluster has it.
+        // Mandate ids are never reused, so record the last one even if no cluster holds it.
         let mandate = MandateId(entry.next_mandate - 1);
         if let Some(cluster) = entry.last_cluster.clone() {
             records.push(HomeRecord::Mandated { replica: replica(), mandate, cluster });

@@ -1,9 +1,11 @@
-//! A home that starts may lack mandates even after its inquiry: a keeper's copy follows the journal by a moment, or by as long
-//! as that keeper was cut off. Only the leads know for sure.
+//! Roll call: a starting home asks every cluster for mandates that its journal lacks. The inquiry alone is
+//! not enough, because a backup lags the journal: briefly, or for as long as its keeper was partitioned. Only
+//! the leads know for sure.
 //!
-//! So the first round of bids for an inherited replica goes to every cluster instead of a sample, and a lead that has the
-//! replica says so (`strays`). No mandate is given until all have answered, under any partition policy: a second one would
-//! make the first void, and its copy would be stopped. That wait is bounded, because in a large fleet some site is always away.
+//! The first round of bids for an inherited replica goes to every cluster instead of a sample, and a lead
+//! that holds the replica reports it (`unknown_mandates`). Under any partition policy, no mandate is given
+//! until all have answered: a second mandate would void the first and stop its copy. The wait is bounded,
+//! because in a large fleet some site is always offline.
 
 use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
 use codeco_protocol::messages::{ControlMessage, Demand};
@@ -13,9 +15,11 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::{App, ClusterFacts, Home, HomeOutput};
 use crate::rules::Rule;
 
-/// Longest wait for silent clusters, from the first moment in which any can be reached. Members dial again within 5 s.
+/// Maximum wait for silent clusters, counted from the first time any is reachable. Members reconnect within 5
+/// s.
 const ROLL_CALL_MAX: Micros = Micros::from_secs(30);
-/// Span after which a sample will do: leads have named unasked mandates by themselves (`lead/cold.rs`).
+/// Time after which a sample is enough: by then leads have reported on their own the mandates that no home
+/// asked about (`lead/cold.rs`).
 const ASKS_ALL_FOR: Micros = Micros(2 * ROLL_CALL_MAX.0);
 
 type Key = (ServiceName, u32);
@@ -28,15 +32,16 @@ impl App {
             && Rule::HomeCallsTheRoll.holds()
     }
 
-    /// The next round of bids for this replica goes to every cluster.
+    /// Returns `true` if the next round of bids for this replica goes to every cluster.
     pub(super) fn asks_all(&self, now: BootTime, key: &Key) -> bool {
         self.is_called_within(ASKS_ALL_FOR, now, key)
     }
 }
 
 impl Home {
-    /// The demands of a roll call name every replica to every cluster: selectors and drains may be as old as the journal. Where
-    /// a replica may not go they ask for nothing, so that nobody makes room.
+    /// Returns the demands of a roll call. They name every replica to every cluster, because selectors and
+    /// drains may be as stale as the journal. For a cluster that may not run the replica they request no
+    /// resources, so nothing is preempted.
     pub(super) fn call(
         &self,
         app: &App,
@@ -46,7 +51,7 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) -> Vec<Demand> {
         if app.taken_over {
-            // A lead names mandates to their home only.
+            // A lead reports mandates only to their home, so announce the take-over first.
             let message = ControlMessage::TakeOver { app: uid, epoch: app.epoch };
             out.push(HomeOutput::Send { to: facts.lead, message });
         }
@@ -61,7 +66,7 @@ impl Home {
         keys.iter().filter_map(demand).collect()
     }
 
-    /// The reason for which a replica gets no mandate yet: a cluster that may have one is not `heard`.
+    /// Returns the reason why a replica gets no mandate yet: a cluster that may hold one has not answered.
     pub(super) fn awaits_cluster(
         &self,
         now: BootTime,

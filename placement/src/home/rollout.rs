@@ -1,11 +1,13 @@
-//! Rolling a changed service out within its disruption budget, and moving copies off what is being drained.
+//! Rolling updates within a service's disruption budget, and moving copies off drained nodes and clusters.
 //!
-//! A lead knows only the copies of its own cluster, so the home says who may be replaced when. It picks a few replicas
-//! of a service, writes that down, lets their leads replace them, and picks the next ones once those are there again.
-//! Copies of which it does not know that they serve count as not serving. A pick whose new copy does not become ready
-//! stays picked: the rollout stops there until a newer specification comes. So it does at a new copy that has been ready
-//! and is no longer. Until a new version has served, copies that do not serve wait for their turn as well: they may only be
-//! starting, after the loss of a node.
+//! A lead knows only its own cluster's copies, so the home decides the order of replacement. It picks a few
+//! replicas of a service, journals the picks, and lets their leads replace them. It picks the next ones once
+//! the new copies are serving. A copy not known to be serving counts as not serving.
+//!
+//! If a new copy never becomes ready, its replica stays picked and the rollout stops until a newer
+//! specification arrives. The rollout also stops if a new copy was ready and no longer is. Until the new
+//! version has served, copies that are not serving also wait for their turn: they may just be starting after
+//! the loss of a node.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
@@ -18,19 +20,20 @@ use super::constraints::leaders_of;
 use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope, ServiceSpec};
 use crate::lead::is_available;
 
-/// Time that a new copy may take to get ready before an event says that the change waits for it.
+/// Time that a new copy may take to become ready before an event reports the rollout as stalled.
 const STALLED_AFTER: Micros = Micros::from_secs(10);
 
-/// A new copy that a change waits for.
+/// A new copy that a rollout is waiting for.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Stall {
-    /// Its generation and index.
+    /// The copy's generation and index.
     copy: (u64, u32),
     since: BootTime,
     told: bool,
 }
 
-/// A replica that is to be replaced. In this order they are picked: first those whose change costs nothing.
+/// A replica to be replaced. The field order is the pick order: replicas whose replacement costs no
+/// availability come first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
     fresh: bool,
@@ -41,49 +44,49 @@ struct Candidate {
     pick: Option<Pick>,
 }
 
-/// The replicas of a service, counted.
+/// Rollout counts of a service's replicas.
 #[derive(Default)]
 struct Census {
-    /// Picked.
+    /// Number of picked replicas.
     moving: u32,
-    /// Not known to serve, or allowed to stop.
+    /// Number of replicas that are not known to be serving, or are permitted to stop.
     absent: u32,
-    /// Copies of the newest version that do not serve, and whether each is picked.
+    /// Copies of the newest version that are not serving: the index, and `true` if picked.
     unproven: Vec<(u32, bool)>,
-    /// Some copy of the newest version serves.
+    /// True if a copy of the newest version is serving.
     proven: bool,
     candidates: Vec<Candidate>,
 }
 
 type Picks = Vec<(ReplicaId, MandateId, Option<Pick>)>;
 
-/// What may be done with a replica that is being changed.
+/// The permission to replace a replica's copy during a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Pick {
-    /// Up to which generation.
+    /// The generation to reach.
     pub generation: u64,
-    /// Whether its copy may be stopped before the next one is there. Once given, it counts until the change is done:
-    /// the lead may have heard of it.
+    /// True if the copy may be stopped before its replacement is ready. Once granted, this holds until the
+    /// replacement is done, because the lead may already have received it.
     pub stop_first: bool,
 }
 
-/// How far a change of a service has come.
+/// The progress of a service's rollout.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Progress {
-    /// Replicas wanted.
+    /// Desired number of replicas.
     pub wanted: u32,
-    /// Replicas known to serve under the newest specification, on a node that keeps them.
+    /// Replicas known to be serving the newest specification, on a node that they need not leave.
     pub current: u32,
-    /// Replicas known to serve, under whatever specification.
+    /// Replicas known to be serving any specification.
     pub available: u32,
     /// Replicas being replaced now.
     pub moving: Vec<u32>,
-    /// Replicas that are to be replaced, and wait for others to be there again.
+    /// Replicas whose replacement waits for others to be serving again.
     pub waiting: Vec<u32>,
 }
 
 impl Progress {
-    /// Whether something is still to be replaced.
+    /// Returns `true` if any replica remains to be replaced.
     #[must_use]
     pub fn is_under_way(&self) -> bool {
         !self.moving.is_empty() || !self.waiting.is_empty()
@@ -91,7 +94,7 @@ impl Progress {
 }
 
 impl Home {
-    /// Ends picks that have come through, and makes new ones.
+    /// Clears completed picks and makes new ones.
     pub(super) fn pace_changes(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let (mut picks, mut stalls) = (Vec::new(), Vec::new());
         for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.deleting) {
@@ -115,9 +118,9 @@ impl Home {
         }
     }
 
-    /// Returns the replica whose new copy the change waits for.
+    /// Advances one service's rollout. Returns the index of the replica whose new copy it is waiting for.
     fn pace_service(&self, uid: AppUid, app: &App, service: &ServiceSpec, picks: &mut Picks) -> Option<u32> {
-        // Copies that go where others are wait until those are there.
+        // A follower waits until the services it follows have finished their rollout.
         if leaders_of(&app.spec.services, &app.spec.context.channels, service)
             .map(|leader| self.progress(uid, &leader.name))
             .any(|progress| progress.current < progress.wanted)
@@ -137,7 +140,8 @@ impl Home {
                 generation: service.spec.generation,
                 stop_first: before.is_some_and(|pick| pick.stop_first),
             };
-            // A pick that does not serve is among the absent already, and may stop if the others leave it room.
+            // A pick that is not serving already counts as absent, and may stop if the other replicas leave
+            // enough budget.
             let others = absent - u32::from(pick.stop_first || !serves);
             let fits = others < service.max_unavailable;
             let needs_a_turn = fresh && (serves || (outdated && !is_trusted));
@@ -160,10 +164,10 @@ impl Home {
         unproven.iter().find(|(_, picked)| *picked || is_changing).map(|(index, _)| *index)
     }
 
-    /// Counts the replicas of a service, and ends the picks that have come through.
+    /// Counts a service's replicas and clears the completed picks.
     fn census(&self, uid: AppUid, app: &App, service: &ServiceSpec, picks: &mut Picks) -> Census {
         let (newest, mut census) = (service.spec.generation, Census::default());
-        // Such replicas do not stand in for each other: a place that is away takes nothing of the budget.
+        // Pinned replicas do not substitute for each other, so an unreachable target uses none of the budget.
         let is_pinned = service.spec.each().is_some();
         for index in app.wanted(service) {
             let finished = app.has_finished(&service.name, index);
@@ -193,7 +197,7 @@ impl Home {
             census.moving += u32::from(pick.is_some());
             census.absent += u32::from(pick.is_some_and(|pick| pick.stop_first) || !serves);
             let outdated = reached.is_some_and(|reached| reached < newest);
-            // A cluster that is not heard would only use up the turn of another one.
+            // Picking a replica in an unreachable cluster would only waste a turn.
             let is_due = (outdated && (is_heard || pick.is_some())) || (leaves && reached.is_some());
             if is_due && !held.recalling {
                 let (fresh, mandate) = (pick.is_none(), held.id);
@@ -203,7 +207,7 @@ impl Home {
         census
     }
 
-    /// Whether a copy is known to serve now. What cannot be reached is not known.
+    /// Returns `true` if a copy is known to be serving now, which requires its cluster to be reachable.
     pub(super) fn serves(&self, held: &HomeMandate) -> bool {
         !held.recalling
             && held.accepted.is_some()
@@ -211,17 +215,18 @@ impl Home {
             && self.clusters.get(&held.cluster).is_some_and(|facts| facts.reachable)
     }
 
-    /// Whether a copy is to leave its node, or its cluster.
+    /// Returns `true` if a copy must leave its node or its cluster.
     fn is_leaving(&self, held: &HomeMandate) -> bool {
         held.leaving != Leaving::No || self.drained.contains(&held.cluster)
     }
 
-    /// Whether a picked copy can only go to another cluster.
+    /// Returns `true` if a picked copy can only go to another cluster.
     fn is_to_migrate(&self, held: &HomeMandate) -> bool {
         held.leaving == Leaving::Away || self.drained.contains(&held.cluster)
     }
 
-    /// What the lead of `replica` may do with the copy it has.
+    /// Returns the lead's permission to replace the copy of `replica`, and the token of the copy that it
+    /// applies to.
     pub(super) fn allowance(&self, replica: &ReplicaId) -> (Replace, Option<Token>) {
         let nothing = (Replace::Keep, None);
         let Some(app) = self.apps.get(&replica.app) else { return nothing };
@@ -229,14 +234,15 @@ impl Home {
         let held = app.replica(&replica.service, replica.index).and_then(|r| r.mandate.as_ref());
         let (Some(service), Some(held)) = (service, held) else { return nothing };
         match (&held.accepted, held.rolling) {
-            // The first copy with a lease waits for the end of one without in a lost cluster.
+            // The first copy with a lease must wait until a copy without one in a lost cluster has stopped.
             _ if app.may_run_unleased(&replica.service, replica.index).is_some() => nothing,
-            // One that is to go to another cluster stays as it is until that has been found.
+            // A copy that must move to another cluster stays untouched until that cluster is found.
             (Some(_), Some(_)) if self.is_misplaced(app, &(replica.service.clone(), replica.index), held) => {
                 nothing
             }
-            // The copy that the change has brought is only waited for: a permission for it would outlast its pick. Only its
-            // lead's word counts here: the drain of a cluster can end, and the pick with it, before that lead has heard.
+            // The rollout's new copy is only awaited: a permission to replace it would outlast the pick. Only
+            // the lead's own report of a drain counts here, because a cluster's drain, and the pick with it,
+            // can end before the lead learns of that.
             (Some((reached, ..)), Some(pick))
                 if *reached >= pick.generation && held.leaving == Leaving::No =>
             {
@@ -250,7 +256,8 @@ impl Home {
         }
     }
 
-    /// Picked replicas that only another cluster can take: they are bid for before their mandates are asked back.
+    /// Returns `true` for a picked replica that must move to another cluster. Bids are requested before its
+    /// mandate is recalled.
     pub(super) fn wants_to_migrate(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
             held.rolling.is_some_and(|pick| pick.stop_first)
@@ -259,7 +266,8 @@ impl Home {
         })
     }
 
-    /// Keeps new replicas out of a cluster and moves what is there elsewhere, or ends that. `false` if that was so.
+    /// Starts or ends a cluster's drain, which keeps new replicas out and moves existing ones away. Returns
+    /// `false` if nothing changed.
     pub fn drain_cluster(
         &mut self,
         now: BootTime,
@@ -280,7 +288,7 @@ impl Home {
         self.drained.iter()
     }
 
-    /// How far the change of a service has come.
+    /// Returns the progress of a service's rollout.
     #[must_use]
     pub fn progress(&self, uid: AppUid, service: &ServiceName) -> Progress {
         let mut progress = Progress::default();
@@ -311,7 +319,8 @@ impl Home {
 }
 
 impl App {
-    /// Follows the copy that the change of a service waits for, and says once that it takes long.
+    /// Tracks the copy that a service's rollout is waiting for. Returns an event, once, if the wait is too
+    /// long.
     fn note_stall(
         &mut self,
         now: BootTime,
@@ -332,7 +341,7 @@ impl App {
         is_news.then_some(HomeNote::Stalled(replica, copy.0, waited))
     }
 
-    /// The replica whose new copy the change of a service has been waiting for for long.
+    /// Returns the index of the replica on which a service's rollout has stalled.
     #[must_use]
     pub fn stalled(&self, service: &ServiceName) -> Option<u32> {
         self.stalls.get(service).filter(|stall| stall.told).map(|stall| stall.copy.1)

@@ -1,4 +1,4 @@
-//! Mandates that a lead has and its home does not know: the disk of one of them has gone back in time.
+//! Mandates that a lead holds but their home does not know, because the disk of one of them was rolled back.
 
 use codeco_protocol::ids::{ClusterName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
@@ -8,7 +8,7 @@ use super::foreign::NUMBER_MAX;
 use super::{App, Home, HomeNote, HomeOutput, HomeRecord};
 use crate::rules::Rule;
 
-/// A mandate in the words of the lead that has it.
+/// A mandate as reported by the lead that holds it.
 pub(super) struct Holding<'a> {
     pub(super) cluster: &'a ClusterName,
     pub(super) term: Term,
@@ -17,13 +17,15 @@ pub(super) struct Holding<'a> {
     pub(super) replica: &'a ReplicaId,
 }
 
-/// Keepers speak first, and mandates of a retired application may be its successor's.
+/// Returns `true` if leads' reports may be acted on. Keepers must answer first, and a retired application's
+/// mandates may belong to its new home.
 fn is_open_to_leads(app: &App) -> bool {
     !app.retired && app.inquiry.as_ref().is_none_or(|inquiry| inquiry.awaited.is_empty())
 }
 
 impl Home {
-    /// Takes up a mandate later than any in the journal: this home gave it after its backup was made.
+    /// Records a mandate that is later than any in the journal: this home gave it after the restored backup
+    /// was made.
     pub(super) fn learn_mandate(&mut self, holding: &Holding<'_>, out: &mut Vec<HomeOutput>) {
         let &Holding { cluster, term, epoch, mandate, replica } = holding;
         let may_lag = |app: &&App| app.inherited && app.epoch == epoch && is_open_to_leads(app);
@@ -32,7 +34,8 @@ impl Home {
         if !(entry.next_mandate..=NUMBER_MAX).contains(&mandate.0) || !Rule::HomeHearsLeads.holds() {
             return;
         }
-        // The owner may have asked for more replicas since: a backup is no order to stop them.
+        // The user may have scaled up since the backup, so do not learn (and then recall) replicas that it
+        // lacks.
         if !app.deleting && !app.wants(&replica.service, replica.index) {
             return;
         }
@@ -48,7 +51,7 @@ impl Home {
         out.push(HomeOutput::Note(note));
     }
 
-    /// Recalls a mandate that the journal shows to be void. One of which it says nothing is left alone.
+    /// Recalls a mandate that the journal shows to be void. A mandate unknown to the journal is left alone.
     pub(super) fn recall_if_void(&self, holding: &Holding<'_>, out: &mut Vec<HomeOutput>) {
         let &Holding { cluster, term, epoch, mandate, replica } = holding;
         let is_void = match self.apps.get(&replica.app) {

@@ -1,5 +1,6 @@
-//! A hub becomes the home of an application whose home will not return, by an operator's word. As in an adoption nothing that
-//! runs is touched; unlike there fenced services come along, because a person vouches that the former home decides no more.
+//! Take-over: on an operator's command, a hub becomes the home of an application whose home will not return.
+//! As in an adoption, running copies are not affected. Unlike adoption it also covers fenced services,
+//! because the operator guarantees that the former home makes no more decisions.
 
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::messages::ControlMessage;
@@ -10,25 +11,25 @@ use codeco_protocol::wire::{self, Opaque};
 use super::inquiry::Inquiry;
 use super::{APPS_MAX, App, AppRecords, Home, HomeNote, HomeOutput, HomeRecord};
 
-/// Time for leads to name mandates that the copy lacks, before any is given.
+/// Time for leads to report mandates missing from the backup, before any new mandate is given.
 const LEADS_ANSWER_WITHIN: Micros = Micros::from_secs(1);
 
-/// Why an application was not taken over. Nothing has changed.
+/// The reason for rejecting a take-over. Nothing has changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TakeOverError {
-    /// Its home can speak for itself.
+    /// The application's home is alive.
     #[error("its home is alive")]
     HomeLives,
-    /// The name is in use here.
+    /// This hub already has an application with that name.
     #[error("this hub has an application of that name already")]
     NameTaken,
-    /// No room.
+    /// This hub has too many applications, or the backup is too large.
     #[error("this hub has {APPS_MAX} applications already, or the copy is too large")]
     Full,
 }
 
 impl Home {
-    /// Speaks for an application from now on, as a keeper's copy shows it.
+    /// Becomes the home of an application, restoring it from a keeper's backup.
     ///
     /// # Errors
     /// [`TakeOverError`].
@@ -60,7 +61,7 @@ impl Home {
         Ok(())
     }
 
-    /// Tells all leads at first, later those that do not answer for a mandate.
+    /// Announces take-overs: at first to all leads, later only to those with an unanswered offer or recall.
     pub(super) fn announce_take_overs(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         if now < self.announces_at {
             return;

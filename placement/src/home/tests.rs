@@ -77,7 +77,7 @@ fn app(replicas: u32, cpu: u64) -> AppSpec {
     }
 }
 
-/// A home, and the journal a shell would have written.
+/// A home under test, and the journal that a shell would have written.
 struct Play {
     home: Home,
     journal: Vec<HomeRecord>,
@@ -139,7 +139,7 @@ impl Play {
         self.write(out)
     }
 
-    /// Both leads bid; the one named is cheaper.
+    /// Answers the bid requests in `asked`; the lead `cheaper` bids lower.
     fn bids(&mut self, asked: &[(MemberId, M)], cheaper: MemberId) -> Vec<(MemberId, M)> {
         let mut sent = vec![];
         for (lead, message) in asked {
@@ -207,7 +207,7 @@ impl Play {
         if mandate.cluster == cluster(EAST) { EAST } else { WEST }
     }
 
-    /// Applied, bid for, offered (the first copy to the east) and accepted.
+    /// Returns a home whose replicas are all placed and accepted, the first one in the east.
     fn placed(replicas: u32) -> Self {
         let mut play = Self::new();
         let asked = play.apply(app(replicas, 100));
@@ -365,7 +365,8 @@ fn home_allows_no_stop_of_the_copy_that_a_change_has_brought() {
     play.apply(app(2, 200));
     let lead = play.holder(0);
     play.accepted_as(lead, 0, 2, RunPhase::Starting);
-    // A permission that is under way when the copy gets ready would be used beside that of the next replica.
+    // A permission still in flight when the copy becomes ready would be used together with the next
+    // replica's.
     let sent = play.waits(Micros::from_secs(2));
     let permissions = sent.iter().filter_map(|(_, message)| match message {
         M::Offer { replica, replace, .. } if replica.index == 0 => Some(*replace),
@@ -404,7 +405,7 @@ fn home_given_a_new_specification_changes_one_copy_after_the_other() {
     assert_eq!(allowed(&sent), [(0, Replace::StopFirst)]);
     let waiting = play.waits(Micros::from_secs(30));
     assert_eq!(allowed(&waiting), [(0, Replace::StopFirst)], "not ready, so nothing more is touched");
-    // A crash forgets neither the pick nor the others' right to wait.
+    // After a crash the pick remains, and the other replicas still wait.
     let journal = play.journal.clone();
     let again = Home::recover(HomeConfig::new(HOME, 1), &journal);
     assert_eq!(again.snapshot(), play.home.snapshot());
@@ -435,7 +436,7 @@ fn home_given_a_new_specification_offers_the_same_mandate_with_a_newer_generatio
     );
     play.accepted(EAST, 0, 1);
     assert_eq!(offers(&play.waits(Micros::from_secs(1))).len(), 1, "the old generation is no answer");
-    // It is told that nothing of it is being changed any more, and asked until it has heard that.
+    // The lead is notified that the rollout is over, and the offer is repeated until it answers.
     assert_eq!(offers(&play.accepted(EAST, 0, 2)).len(), 1);
     assert_eq!(offers(&play.waits(Micros::from_secs(1))).len(), 1);
     play.accepted(EAST, 0, 2);

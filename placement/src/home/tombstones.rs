@@ -1,14 +1,14 @@
-//! Applications that are gone, so that an old disk elsewhere cannot bring one back.
+//! Tombstones of deleted applications, so that a stale disk elsewhere cannot bring one back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::token::Epoch;
 
-/// Most that are remembered: those created first are forgotten first.
+/// Maximum number of tombstones; those of the earliest-created applications are evicted first.
 const TOMBSTONES_MAX: usize = 10_000;
 
-/// Deleted applications of this home, and those whose copies it has dropped.
+/// Tombstones of this home's deleted applications and of the backups it has dropped.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Tombstones {
     epochs: BTreeMap<AppUid, Epoch>,
@@ -28,18 +28,19 @@ impl Tombstones {
         }
     }
 
-    /// The epoch under which an application has gone.
+    /// Returns the epoch under which an application was deleted.
     pub(super) fn of(&self, app: AppUid) -> Option<Epoch> {
         self.epochs.get(&app).copied()
     }
 
-    /// The application would be among them if it had been deleted here. Versions that numbered epochs from 1 kept none.
+    /// Returns `true` if a deletion here can be ruled out: it would have left a tombstone, and there is none.
+    /// Versions that numbered epochs from 1 kept no tombstones.
     pub(super) fn rules_out(&self, app: AppUid, epoch: Epoch) -> bool {
         let oldest = self.by_age.first().filter(|_| self.by_age.len() == TOMBSTONES_MAX);
         epoch.is_dated() && self.of(app).is_none() && oldest.is_none_or(|(oldest, _)| *oldest < epoch)
     }
 
-    /// All of them, by rising epoch.
+    /// Returns all tombstones in ascending order of epoch.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (Epoch, AppUid)> {
         self.by_age.iter().copied()
     }

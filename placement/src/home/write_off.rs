@@ -1,7 +1,7 @@
-//! Deletions do not wait for a cluster that an operator has declared lost.
+//! Write-offs: a deletion does not wait for a cluster that an operator has declared lost.
 //!
-//! Its mandates are written off. Should it come back all the same, it is told of them before it may run anything that needs
-//! this home's answer; the tombstone of their application recalls the rest.
+//! The cluster's mandates are written off. If it returns anyway, it is notified of them before it may run any
+//! copy that needs this home's answer. The application's tombstone recalls the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,12 @@ use codeco_protocol::token::MandateId;
 
 use super::{Home, HomeOutput, HomeRecord};
 
-/// Most mandates that are remembered; beyond it the tombstone alone recalls one.
+/// Maximum number of written-off mandates remembered; beyond that, only the tombstone recalls a mandate.
 const WRITTEN_OFF_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct WrittenOff {
-    /// Clusters that were declared lost and have not been heard since.
+    /// Clusters that were declared lost and have not been reachable since.
     pub(super) clusters: BTreeSet<ClusterName>,
     pub(super) mandates: BTreeMap<(ReplicaId, MandateId), ClusterName>,
 }

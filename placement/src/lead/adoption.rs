@@ -1,4 +1,5 @@
-//! Copies that a node reports and the lead does not count as held: good work is kept, and of two the later one.
+//! Adoption of copies that a node reports and the lead does not count as held. Running copies are kept if
+//! possible; of two, the later one is kept.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
 use codeco_protocol::messages::{AppContext, Held, HeldBrief, HeldPhase, Profile, Replace, RunPhase};
@@ -10,7 +11,7 @@ use super::{Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
 use crate::attempt::{Placement, Stage};
 
 impl Lead {
-    /// Takes over a copy that this lead's own records do not know.
+    /// Adopts a reported copy that is missing from this lead's records.
     pub(super) fn adopt_unknown(
         &mut self,
         now: BootTime,
@@ -20,7 +21,8 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let HeldBrief { replica, token, phase, run } = copy.brief;
-        // A copy that is stopping needs no lead, but if it is the only copy, no other may be placed before its end.
+        // A stopping copy needs no lead, but if it is the only copy, no other may be placed until it has
+        // ended.
         if phase == HeldPhase::Reserved
             || (phase == HeldPhase::Stopping && self.was_waited_out(node, token))
             || self.went_back(&replica, token)
@@ -41,7 +43,8 @@ impl Lead {
                 demands: Default::default(),
             };
             let mut spec = copy.spec.clone();
-            // The copy itself is what runs after the checkpoint it was told of.
+            // This copy has already run since the checkpoint it was given, so the checkpoint is no longer
+            // fresh.
             spec.outlive_checkpoint();
             self.record(
                 LeadRecord::Mandated {
@@ -55,7 +58,7 @@ impl Lead {
                 },
                 out,
             );
-            // A promise that only a node's disk knows of may be a snapshot's.
+            // This mandate is known only from a node's disk, which may be a restored snapshot.
             self.doubt(&replica, out);
         }
         let unleased = self.earlier_than(&replica, token).filter(|_| phase == HeldPhase::Committed);
@@ -72,7 +75,7 @@ impl Lead {
             self.reserve_for_adopted(&replica, out);
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };
             mandate.placed.run = run;
-            // Permissions for another copy do not hold for this one.
+            // The home's permissions applied to another copy, not to this one.
             (mandate.change.replace, mandate.change.gives_way) = (Replace::Keep, None);
             mandate.search.idle_since = None;
             mandate.holds.twin_until = BootTime(0);
@@ -82,7 +85,8 @@ impl Lead {
                 mandate.search.returns_to = Some(node);
             }
             if phase == HeldPhase::Stopping {
-                // It may run until the node has proven its end; until then it goes nowhere else.
+                // The copy may run until the node confirms its end, so the replica is not placed elsewhere
+                // before then.
                 mandate.stage.close();
                 mandate.placed.next_send = now;
             }
@@ -99,8 +103,9 @@ impl Lead {
         self.close_if_unwanted(now, &replica, out);
     }
 
-    /// The copy that counts, if `token` was placed later: that one was taken back while the node of the later one was silent.
-    /// Of two copies that run without a lease the one placed last stays.
+    /// Returns the held `autonomous` copy if it was placed before `token`. This happens if it was adopted
+    /// while the later copy's node was silent. Of two copies that run without a lease, the one placed last
+    /// stays.
     fn earlier_than(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
         let m = self.mandates.get(replica).filter(|m| m.spec.partition == PartitionPolicy::Autonomous)?;
         let same = (m.epoch, m.mandate) == (token.epoch, token.mandate);
@@ -110,15 +115,15 @@ impl Lead {
         }
     }
 
-    /// The copy that counts, if it needs a lease and `token` was placed later. That proves its end: it was adopted from a
-    /// report that came late, or from a disk that has gone back.
+    /// Returns the current `fence` copy if it was placed before `token`. The later token proves that it has
+    /// ended: it was adopted from a late report or from a rolled-back disk.
     fn ended_before(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
         let m = self.mandates.get(replica).filter(|m| m.placed.fenced && !self.ready)?;
         let same = (m.epoch, m.mandate) == (token.epoch, token.mandate);
         m.stage.placement().filter(|p| same && p.token < token)
     }
 
-    /// An earlier copy becomes a debt: it serves until the later one is known to.
+    /// Records the earlier copy as owed. It keeps serving until the later one is ready.
     fn make_way_for_later(&mut self, replica: &ReplicaId, earlier: Placement, out: &mut Vec<LeadOutput>) {
         let (node, left) = (earlier.node, replica.clone());
         self.record(LeadRecord::Owed { node, replica: left, token: earlier.token }, out);
@@ -131,7 +136,8 @@ impl Lead {
         self.owed.get(&node).and_then(|list| list.get(replica)) == Some(&token)
     }
 
-    /// A node holds a promise that this lead wants, has nowhere else, and does not count as held.
+    /// Returns `true` if `node` has a committed copy that this lead wants but does not count as held, and
+    /// that may be adopted.
     pub(super) fn holds_what_may_be_adopted(&self, node: NodeId) -> bool {
         self.members.get(&node).into_iter().flat_map(|member| member.held.values()).any(|brief| {
             brief.phase == HeldPhase::Committed
@@ -144,22 +150,25 @@ impl Lead {
         })
     }
 
-    /// A copy that this lead does not count as held may be adopted.
+    /// Returns `true` if a copy that this lead does not count as held may be adopted.
     ///
-    /// One that was left behind may have been replaced: not before all have reported is it known by what. After that,
-    /// a node that comes has been waited out: a copy that needs a lease is dead there, and its token may be older than one that
-    /// ran since, so it is placed anew.
+    /// A copy left on a lost node may have been replaced, and the replacement is known only once all nodes
+    /// have reported. A node that reports after the takeover has been waited out. Its `fence` copy is
+    /// therefore dead, and its token may be older than one that has run since, so the replica is placed
+    /// again.
     fn may_take_back(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
         match self.mandates.get(replica) {
             None => true,
-            // The copy that is being replaced would be stopped for itself, or for an earlier one that may have ended since.
+            // Otherwise the outgoing copy would be stopped in favour of itself, or of an earlier copy that
+            // may have ended since.
             Some(m)
                 if m.change.outgoing.as_ref().is_some_and(|outgoing| token <= outgoing.placement.token) =>
             {
                 false
             }
             Some(m) if self.ready => !self.needs_lease(m, token),
-            // Any other copy that has replaced it is later still, and takes its place in turn.
+            // If yet another copy has replaced this one, that copy is later still and will supersede it in
+            // turn.
             Some(_) if self.earlier_than(replica, token).is_some() => true,
             Some(m) => {
                 let dead = self.was_waited_out(node, token) && self.needs_lease(m, token);
@@ -168,7 +177,8 @@ impl Lead {
         }
     }
 
-    /// `node` was waited out in a later term than that of `token`, so that another copy may have been placed.
+    /// Returns `true` if `node` was waited out in a later term than that of `token`, so another copy may have
+    /// been placed.
     fn was_waited_out(&self, node: NodeId, token: Token) -> bool {
         self.waited_out.get(&node).is_some_and(|term| token.term < *term)
     }

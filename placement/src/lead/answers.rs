@@ -1,8 +1,8 @@
-//! Orders that nodes have not answered: repeated, or given up.
+//! Retries and timeouts for orders that nodes have not answered.
 //!
-//! A node that does not answer a reservation in time is passed over, and the next one is asked. Under load that would go on
-//! until each of them has set room aside for the same replicas and all look full, so whoever answers late is waited for longer,
-//! and silence alone is no reason to give a mandate back at once.
+//! If a node does not answer a reservation in time, the next node is asked. Under load this could continue
+//! until every node has reserved room for the same replicas and all appear full. So the timeout grows when
+//! answers are late, and a timeout alone does not hand a mandate back at once.
 
 use codeco_protocol::ids::NodeId;
 use codeco_protocol::messages::ControlMessage;
@@ -14,13 +14,14 @@ use super::{Cause, Lead, LeadOutput};
 use crate::attempt::{Placement, Stage};
 
 impl Lead {
-    /// Repeats orders that were not answered, and gives up reservations that were not in time.
+    /// Resends unanswered orders and abandons reservations that have timed out.
     pub(super) fn repeat_orders(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let (resend, patience) = (self.config.resend, self.patience);
         let mut orders = Vec::new();
         self.mandates.each_awake(|replica, m| {
             match m.stage {
-                // The time that the step took in which it was asked for is not its node's.
+                // Start the timer only now, so that the lead's own processing time does not count against the
+                // node.
                 Stage::Reserving(_) if m.search.asked.is_none() => m.search.asked = Some(now),
                 Stage::Reserving(p) if m.search.asked.is_some_and(|asked| now.since(asked) >= patience) => {
                     m.search.refused.insert(p.node);
@@ -50,14 +51,14 @@ impl Lead {
         }
     }
 
-    /// A node has set room aside, and its answer `took` so long: the next ones may take twice that, and no longer than their
-    /// reservations last.
+    /// Sets the reservation timeout to twice the time that the last answer `took`, but no longer than a
+    /// reservation can last.
     pub(super) fn answered_after(&mut self, took: Micros) {
         self.patience = Micros(took.0 * 2).max(self.config.answer_within).min(self.config.lease.duration);
     }
 
-    /// What a node says is free when it closes `closed`, as if it had not yet made the promises that its last list lacks:
-    /// they are taken off that wherever it is looked at.
+    /// Adjusts the `free` resources that a node reports when it closes `closed`, by adding back the
+    /// commitments missing from its last list of copies. Every user of the value subtracts those again.
     pub(super) fn free_before_unlisted(&self, node: NodeId, free: Resources, closed: Token) -> Resources {
         let Some(member) = self.members.get(&node) else { return free };
         let Some(facts) = &member.facts else { return free };

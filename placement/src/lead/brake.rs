@@ -1,8 +1,9 @@
-//! The brake of a lead: most of its cluster is missing at once.
+//! The lead's brake, which engages when most nodes of its cluster go missing at once.
 //!
-//! While it holds, replicas whose copies were left behind on nodes that are missing wait for these nodes. Everything else
-//! goes on: new replicas are placed, a copy that ended on a node that answers is placed anew, and what a node that comes
-//! back still runs is kept as it is. A replica whose node comes back without it is placed anew at once.
+//! While it is engaged, replicas whose copies are on missing nodes wait for those nodes. Everything else
+//! continues: new replicas are placed, a copy that ended on a reachable node is replaced, and copies that
+//! still run on a returning node are kept. If a node returns without its copy, the replica is placed again at
+//! once.
 
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::units::{BootTime, Micros};
@@ -12,10 +13,10 @@ use crate::attempt::Stage;
 use crate::brake::{BRAKE_WINDOW, BrakeChange, Missing};
 use crate::score;
 
-/// Why a brake cannot be released. Nothing has changed.
+/// The reason the brake cannot be released. The state is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BrakeError {
-    /// There is none.
+    /// The brake is not engaged.
     #[error("its brake is not engaged")]
     NotEngaged,
     /// This lead may not decide now.
@@ -23,36 +24,36 @@ pub enum BrakeError {
     NoOffice,
 }
 
-/// A brake that is engaged, as it is told to people.
+/// The status of an engaged brake, for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BrakeState {
-    /// Since when.
+    /// The time it engaged.
     pub since: BootTime,
-    /// How many nodes are missing.
+    /// The number of missing nodes.
     pub missing: Missing,
     /// Replicas that wait for their nodes.
     pub held: usize,
 }
 
 impl Member {
-    /// When it was last heard, or answered.
+    /// Returns the time of the last message from the node or the last lease grant to it, whichever is later.
     fn last_sign(&self) -> BootTime {
         self.heard.map_or(self.lease.last_answer(), |heard| heard.max(self.lease.last_answer()))
     }
 }
 
 impl Mandate {
-    /// Whether it waits for a missing node as long as the brake holds.
+    /// Returns `true` if the replica must wait for its missing node while the brake is engaged.
     pub(super) fn waits_for_its_node(&self) -> bool {
         self.holds.adrift && !self.recalled && self.holds.finished.is_none() && self.stage == Stage::Idle
     }
 }
 
 impl Lead {
-    /// After nodes were waited out and before anything is placed: are most of them missing?
+    /// Engages or releases the brake. Runs after nodes are waited out and before any replica is placed.
     ///
-    /// The leases of nodes that were cut off in one moment do not end in one moment, so a node that has been silent for
-    /// half as long counts as missing as soon as the first one is lost.
+    /// Nodes that were cut off at the same moment lose their leases at different times. So once the first
+    /// node is lost, any node that has been silent for half the wait-out time also counts as missing.
     pub(super) fn look_at_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wait_out = self.config.lease.wait_out();
         let late = |member: &Member| member.lost || now.since(member.last_sign()).0 >= wait_out.0 / 2;
@@ -78,19 +79,19 @@ impl Lead {
         }
     }
 
-    /// A node that was no longer counted is there.
+    /// Makes the brake count a node again after it has returned.
     pub(super) fn count_in(&mut self, node: NodeId, out: &mut Vec<LeadOutput>) {
         if self.counted_out.contains(&node) {
             self.record(LeadRecord::CountedOut { node, out: false }, out);
         }
     }
 
-    /// Whether a replica that has no node is to get one now, as far as the brake is concerned.
+    /// Returns `true` if the brake allows placing this replica now.
     pub(super) fn may_move(&self, m: &Mandate) -> bool {
         !(self.brake.is_engaged() && m.waits_for_its_node())
     }
 
-    /// Says once of each replica that waits that it does, and why.
+    /// Reports, once per replica, that the brake is holding it and why.
     pub(super) fn tell_held(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let Some((_, Missing { silent, of })) = self.brake.engaged() else { return };
         let held: Vec<ReplicaId> = self
@@ -128,8 +129,8 @@ impl Lead {
         }
     }
 
-    /// An operator's word: the nodes that are missing count no longer, and what was left behind there is placed anew.
-    /// Returns how many replicas that is.
+    /// Releases the brake at an operator's request. The missing nodes are no longer counted, and their
+    /// replicas are placed elsewhere. Returns the number of those replicas.
     ///
     /// # Errors
     /// [`BrakeError`].
@@ -157,7 +158,7 @@ impl Lead {
         Ok(held)
     }
 
-    /// What was held may be placed.
+    /// Makes the replicas held by the brake due for placement. Returns their number.
     fn let_go(&mut self, now: BootTime) -> usize {
         let mut held = 0;
         self.mandates.each_awake(|_, m| {
@@ -170,7 +171,8 @@ impl Lead {
         held
     }
 
-    /// An operator has said that most of the cluster is gone: nobody else counts until it is heard.
+    /// Excludes all other nodes from the brake's count until they report again. Used when an operator
+    /// declares most of the cluster gone.
     pub(crate) fn count_only_itself(&mut self) {
         self.brake.release();
         self.counted_out = self.members.keys().copied().filter(|node| *node != self.config.id).collect();

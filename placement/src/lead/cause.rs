@@ -1,15 +1,16 @@
-//! The reason for which a replica is placed. It decides what happens where no node is found, and `explain` prints it.
+//! The reason a replica is being placed. It determines what happens if no node is found, and `explain` prints
+//! it.
 
 use std::fmt;
 
-/// See the module.
+/// The reason a replica is being placed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Cause {
     #[default]
     New,
-    /// New, and a node has not answered.
+    /// The replica is new, and a node has not answered its reservation.
     Silent,
-    /// It has its node, and needs no other.
+    /// The replica has a node and needs no other.
     Placed,
     TookOffice,
     NodeRefused,
@@ -27,17 +28,19 @@ pub(super) enum Cause {
 }
 
 impl Cause {
-    /// No node has ever had it.
+    /// Returns `true` if the replica has never been on a node.
     pub(super) fn is_new(self) -> bool {
         matches!(self, Self::New | Self::Silent)
     }
 
-    /// The lead has ended the last copy on purpose: that end is no cause of its own.
+    /// Returns `true` if the lead stopped the last copy on purpose, so the end of that copy must not
+    /// overwrite this cause.
     pub(super) fn outlasts_the_end(self) -> bool {
         matches!(self, Self::Outdated | Self::Drained | Self::GaveWay | Self::Scheduled)
     }
 
-    /// The next copy stands in for one that has gone. It runs what that one ran, until the home allows a change.
+    /// Returns `true` if the next copy replaces one that is gone. It runs the same version until the home
+    /// allows an update.
     pub(super) fn keeps_its_version(self) -> bool {
         match self {
             Self::New | Self::Silent | Self::Outdated | Self::Scheduled | Self::Rejected => false,

@@ -1,8 +1,9 @@
-//! Mandates that a cluster knows from its disks alone.
+//! Confirmation of mandates that a cluster knows only from its disks.
 //!
-//! While a site was off it may have been declared lost, and its disks may be a snapshot's. So after a cold start a replica
-//! that may run once only waits until its home offers it to the new term, unless its copy still runs or its owner has said
-//! `coldStart: alone`. Mandates that their home never asks about are named to it, and it recalls those that are void.
+//! While a site was off it may have been declared lost, and its disks may have been restored from a snapshot.
+//! So after a cold start, a `fence` replica waits until its home offers it to the new term, unless its copy
+//! still runs or it has `coldStart: alone`. The lead also reminds homes of mandates that they no longer
+//! offer, so that they recall the void ones.
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::ControlMessage;
@@ -14,13 +15,13 @@ use crate::rules::Rule;
 
 /// Pause between two rounds of reminders.
 pub(super) const REMIND_PAUSE: Micros = Micros::from_secs(3);
-/// A home repeats its offers three times within this.
+/// A mandate not offered for this long gets a reminder. A home repeats its offers three times in this period.
 const UNASKED_MAX: Micros = Micros::from_secs(30);
-/// Most mandates looked at in one round: their home may be away for months.
+/// Maximum number of mandates checked per round, since their home may be away for months.
 const ROUND_MAX: usize = 256;
 
 impl Lead {
-    /// Doubts every mandate that is to ask its home after a cold start.
+    /// Marks as unconfirmed every mandate that needs its home's confirmation after a cold start.
     pub(super) fn doubt_all(&mut self, out: &mut Vec<LeadOutput>) {
         let all: Vec<ReplicaId> = self.mandates.iter().map(|(replica, _)| replica.clone()).collect();
         all.iter().for_each(|replica| self.doubt(replica, out));
@@ -33,7 +34,7 @@ impl Lead {
         }
     }
 
-    /// The mandate is still this cluster's.
+    /// Records that the mandate still belongs to this cluster.
     pub(super) fn confirm(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         if !self.mandates.get(replica).is_some_and(|m| m.holds.unconfirmed) {
             return;
@@ -45,7 +46,7 @@ impl Lead {
         }
     }
 
-    /// Names mandates to homes that have not asked about them in this term, or not for long.
+    /// Reminds homes of mandates that they have not offered in this term, or not recently.
     pub(super) fn remind_homes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let (due, done) = self.reminders;
         if now < due {

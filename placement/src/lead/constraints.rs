@@ -1,12 +1,15 @@
-//! What an application demands of a node beside room and labels: levels, regions, spread, power, and links.
+//! Placement constraints other than resources and labels: security and compliance levels, regions, spread,
+//! power and links.
 //!
-//! **Links.** Each node has one link to the cluster's fabric, the cluster has one uplink. An ASSURED channel is reserved
-//! at both ends, once for each copy of its two services: on the link of the copy's node as soon as a copy of the other
-//! end is on another node, and on that link and the uplink where the home says that the other end may be in another
-//! cluster. This is
-//! the hose model (Duffield et al., «A flexible model for resource management in virtual private networks», SIGCOMM
-//! 1999): who talks to whom need not be known, and each end can be judged alone. Capacities count both directions
-//! together. A link without declared capacity carries no reservation.
+//! **Links.** Each node has one link to the cluster's network, and the cluster has one uplink. An ASSURED
+//! channel is reserved at both ends, once for each copy of its two services. It is reserved on the link of
+//! the copy's node as soon as a copy of the other service is on another node. It is reserved on that link and
+//! on the uplink if the home allows the other service to be in another cluster.
+//!
+//! This is the hose model (Duffield et al., «A flexible model for resource management in virtual private
+//! networks», SIGCOMM 1999): the traffic between pairs of copies need not be known, and each end can be
+//! checked on its own. Capacities count both directions together. A link without declared capacity accepts no
+//! reservation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +31,7 @@ use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::delay::Delay;
 use crate::score::Partner;
 
-/// A replica that looks for a node.
+/// A replica that needs a node, with its requirements.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) replica: &'a ReplicaId,
@@ -38,22 +41,22 @@ pub(super) struct Wanted<'a> {
     pub(super) selector: &'a [(String, String)],
     pub(super) resources: &'a Resources,
     pub(super) refused: &'a BTreeSet<NodeId>,
-    /// Replicas of the same bid, where they would go.
+    /// The other replicas of the same bid, with their tentative nodes.
     pub(super) given: &'a [(&'a ReplicaId, NodeId, &'a Resources)],
-    /// Whether its present copy is to serve until this one is ready.
+    /// True if its current copy keeps serving until the new one is ready.
     pub(super) beside: bool,
-    /// Whether it may run once only.
+    /// True if at most one copy may run at a time (`fence`).
     pub(super) once: bool,
-    /// Of its specification, if that is known.
+    /// The generation of its specification, if known.
     pub(super) generation: Option<u64>,
-    /// Ports of its node that it needs for itself; a bid does not name them.
+    /// The host ports it needs exclusively. `None` in a bid, which does not list them.
     pub(super) ports: Option<&'a BTreeSet<String>>,
-    /// What is free on each node, where that has been found out.
+    /// The free resources of each node, if already computed.
     pub(super) rooms: Option<&'a Rooms>,
 }
 
 impl<'a> Wanted<'a> {
-    /// One that may run more than once, and of which nothing else is known.
+    /// Creates a request for a replica that is not `fence`, with all optional fields unset.
     pub(super) fn new(
         replica: &'a ReplicaId,
         context: &'a AppContext,
@@ -80,63 +83,65 @@ impl<'a> Wanted<'a> {
         }
     }
 
-    /// What a home asks for, of which nobody has a mandate yet.
+    /// Creates a request from a home's demand in a bid, before there is a mandate.
     pub(super) fn of(context: &'a AppContext, demand: &'a Demand, refused: &'a BTreeSet<NodeId>) -> Self {
         let Demand { replica, resources, node_selector, rules, once } = demand;
         Self { once: *once, ..Self::new(replica, context, rules, node_selector, resources, refused) }
     }
 }
 
-/// A copy on a node, or one that would be there.
+/// A copy on a node, either real or tentative.
 #[derive(Clone, Copy)]
 pub(super) struct Occupant<'a> {
     pub(super) replica: &'a ReplicaId,
     pub(super) node: NodeId,
-    /// `None` for one of the same bid.
+    /// `None` for a tentative copy of the same bid.
     pub(super) token: Option<Token>,
     pub(super) resources: &'a Resources,
-    /// Whether it only serves until another one is ready.
+    /// True if it serves only until its replacement is ready.
     pub(super) outgoing: bool,
     /// The channels it was placed with.
     pub(super) channels: &'a [ChannelSpec],
-    /// Whether something is reserved for it on the uplink.
+    /// True if it has bandwidth reserved on the uplink.
     pub(super) uplink: bool,
 }
 
-/// Copies as one replica sees them that looks for a node. Whatever is the same for every node is found out here, once.
+/// The other copies, as they affect the placement of one replica. Values that are the same for every node are
+/// computed here once.
 pub(super) struct Occupants<'a> {
-    /// Those that their nodes may not know of yet, in the order of replicas; but for those that `rooms` counts.
+    /// Copies that their nodes may not have reported yet, in replica order. Excludes those already counted in
+    /// `free_by_node`.
     fresh: Vec<Occupant<'a>>,
-    /// What is free, if no copy of its own is among what takes the rest.
+    /// Precomputed free resources. Used only if the replica has no copy of its own that is counted in them.
     pub(super) rooms: Option<&'a Rooms>,
-    /// Places in `fresh`, by node.
+    /// Indexes into `recent`, sorted by node.
     by_node: Vec<(NodeId, usize)>,
     /// Copies of its service on each node.
     copies: BTreeMap<NodeId, u32>,
-    /// The same in the whole cluster, but for those of the same bid.
+    /// Copies of its service in the whole cluster, excluding tentative ones.
     in_cluster: u32,
-    /// The same in each zone, where their number is limited.
+    /// Copies of its service in each zone, if there is a limit per zone.
     in_zone: BTreeMap<&'a str, u32>,
-    /// The placed other ends of its channels.
+    /// The placed copies at the other ends of its channels.
     pub(super) ends: Vec<End<'a>>,
-    /// The node of the copy that it is to replace.
+    /// The node of the copy being replaced.
     pub(super) replaced: Option<NodeId>,
-    /// Nodes on which another copy has one of its ports, and that port.
+    /// Nodes on which another copy uses one of its host ports, with that port.
     ports_taken: BTreeMap<NodeId, &'a str>,
-    /// Where something is reserved for its channels.
+    /// Link reservations, if any of its channels reserves bandwidth.
     links: Option<Links>,
 }
 
-/// The placed other end of a channel.
+/// A placed copy at the other end of a channel.
 pub(super) struct End<'a> {
     node: NodeId,
     facts: Option<&'a NodeFacts>,
-    /// What is to be said of it, but for the delay.
+    /// Its description for scoring, without the delay, which depends on the candidate node.
     partner: Partner,
 }
 
 impl Occupants<'_> {
-    /// Those on a node that it may not know of yet, in the order of replicas.
+    /// Returns the copies on `node` that the node may not have reported yet, in replica order.
     pub(super) fn on(&self, node: NodeId) -> impl Iterator<Item = &Occupant<'_>> {
         let from = self.by_node.partition_point(|(other, _)| *other < node);
         let there = self.by_node[from..].iter().take_while(move |(other, _)| *other == node);
@@ -150,15 +155,15 @@ impl Occupants<'_> {
 }
 
 impl End<'_> {
-    /// The same, seen from a node.
+    /// Returns this end as a partner for scoring, with the delay from `node`.
     pub(super) fn seen_from(&self, node: NodeId, member: &Member) -> Partner {
         let delay = Delay::between_nodes((node, member.facts.as_ref()), (self.node, self.facts));
         Partner { delay, ..self.partner.clone() }
     }
 }
 
-/// What a replica would draw on a node: the part of the node's power at full load that its processor request is of the
-/// node's processor. Idle power is shared alike, so that the parts of all replicas of a full node make its whole power.
+/// Estimates a replica's power draw on a node: the node's full-load power times the replica's share of its
+/// CPU. Idle power is shared the same way, so the replicas of a full node add up to its whole power.
 #[must_use]
 pub fn power_of(facts: &NodeFacts, cpu: MilliCpu) -> Option<MilliWatts> {
     let (_, full) = facts.power?;
@@ -167,12 +172,12 @@ pub fn power_of(facts: &NodeFacts, cpu: MilliCpu) -> Option<MilliWatts> {
     Some(MilliWatts(u64::try_from(part).unwrap_or(u64::MAX)))
 }
 
-/// What a replica costs on a node in an hour, in thousandths of the operator's unit of money.
+/// Returns a replica's hourly cost on a node, in thousandths of the operator's currency unit.
 pub(super) fn cost_of(facts: &NodeFacts, cpu: MilliCpu) -> Option<u64> {
     facts.traits.cost.map(|core| core.saturating_mul(cpu.0) / 1_000)
 }
 
-/// The copies there are of replicas, those that are being placed among them.
+/// Returns the copies of these mandates, including those being placed.
 pub(super) fn copies_of<'a>(
     mandates: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
 ) -> impl Iterator<Item = Occupant<'a>> {
@@ -205,7 +210,7 @@ pub(super) fn label<'a>(facts: &'a NodeFacts, key: &str) -> Option<&'a str> {
 }
 
 impl Lead {
-    /// Every copy there is or would be, but for its own, and what follows from them.
+    /// Collects all real and tentative copies other than the replica's own, and the values derived from them.
     pub(super) fn occupants<'a>(&'a self, wanted: &Wanted<'a>) -> Occupants<'a> {
         let context = wanted.context;
         let given = wanted.given.iter().map(|(replica, node, resources)| Occupant {
@@ -217,7 +222,8 @@ impl Lead {
             channels: &context.channels,
             uplink: wanted.rules.uplink.0 > 0,
         });
-        // A copy of its own that serves until this one is ready keeps its part of links until then.
+        // If the replica's own copy keeps serving until the new one is ready, it also keeps its link
+        // reservations.
         let seen = |other: Occupant<'a>| {
             let present = other.replica == wanted.replica && !other.outgoing;
             match (present, wanted.beside) {
@@ -293,10 +299,10 @@ impl Lead {
         ends
     }
 
-    /// Whether a copy is to be placed anew where `wanted` is, and does not hold it. The home says so of a service: copies of it
-    /// that are up to date stay.
+    /// Returns `true` if `copy` will be placed again near `wanted`, and so does not constrain its placement.
+    /// The home marks whole services as followers, but their up-to-date copies stay where they are.
     fn will_follow(&self, wanted: &Wanted<'_>, copy: &ReplicaId) -> bool {
-        // What changes where it may be changes those that follow it, too.
+        // A change to a service's placement rules also gives its followers a new generation.
         let newest = wanted.generation.unwrap_or(u64::MAX);
         let is_outdated = |m: &Mandate| m.placed.generation < m.talk.newest.max(newest);
         wanted.rules.followers.contains(&copy.service) && self.mandates.get(copy).is_some_and(is_outdated)
@@ -310,7 +316,7 @@ impl Lead {
         copies_of(self.mandates.iter())
     }
 
-    /// What stands against a node that has room and the labels wanted, as far as the application's demands go.
+    /// Returns the first constraint, other than resources and labels, that rules out the node.
     pub(super) fn demand_obstacle(
         &self,
         wanted: &Wanted<'_>,
@@ -328,7 +334,7 @@ impl Lead {
             .or_else(|| self.link_obstacle(node, placed.links.as_ref()?))
     }
 
-    /// What the uplink lacks for `replica` to have `wanted` of it.
+    /// Returns a filter reason if the uplink lacks `wanted` bandwidth for `replica`.
     pub(super) fn uplink_obstacle(&self, replica: &ReplicaId, wanted: BitsPerSecond) -> Option<Obstacle> {
         let others = self.uplink_reserved(Some(replica));
         let free = self.config.uplink.map(|capacity| capacity.saturating_sub(others));
@@ -346,8 +352,9 @@ impl Lead {
             .sum()
     }
 
-    /// `rules` as they can be granted to a replica that has a node: its part of the uplink grows only as far as there is
-    /// room, on the uplink and on the links of the nodes of all its copies, one that is about to be replaced among them.
+    /// Returns `rules` as far as they can be granted to a replica that already has a node. Its uplink
+    /// reservation grows only if there is room on the uplink and on the node links of all its copies,
+    /// including an outgoing one.
     pub(super) fn granted(&self, replica: &ReplicaId, rules: PlaceRules) -> PlaceRules {
         let Some(m) = self.mandates.get(replica) else { return rules };
         if m.present().is_none() || rules.uplink <= m.rules.uplink {
@@ -369,8 +376,9 @@ impl Lead {
         if fits { rules } else { PlaceRules { uplink: m.rules.uplink, ..rules } }
     }
 
-    /// Links and uplink on which more is reserved than they have, for checkers: never any (invariant I7). A capacity
-    /// that an operator has lowered below what was reserved shows here until copies have moved.
+    /// Lists overbooked node links and the uplink, for invariant checks: the list should be empty (invariant
+    /// I7). If an operator lowers a capacity below the reserved amount, the link is listed until copies have
+    /// moved.
     #[must_use]
     pub fn overbooked_links(&self) -> Vec<String> {
         let placed: Vec<Occupant<'_>> = self.placed().collect();
@@ -389,8 +397,8 @@ impl Lead {
         over
     }
 
-    /// A copy that was found running is given its part of links again, if others have not got it meanwhile: nobody asked
-    /// before it came back, and a link is not promised twice.
+    /// Restores the link reservations of an adopted copy, unless other copies have taken the bandwidth
+    /// meanwhile. The copy came back without an admission check, and a link must not be overbooked.
     pub(super) fn reserve_for_adopted(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let uplink = std::mem::take(&mut m.rules.uplink);
@@ -411,14 +419,14 @@ impl Lead {
         out.push(LeadOutput::Note(LeadNote::Unassured(replica.clone(), over)));
     }
 
-    /// What is reserved on each node's link now.
+    /// Returns the bandwidth reserved on each node's link.
     #[must_use]
     pub fn link_reservations(&self) -> BTreeMap<NodeId, BitsPerSecond> {
         let placed: Vec<Occupant<'_>> = self.placed().collect();
         usage(placed.iter())
     }
 
-    /// What this lead declares about its cluster.
+    /// Returns the cluster traits that this lead publishes.
     #[must_use]
     pub fn traits(&self) -> ClusterTraits {
         let facts = || self.members.values().filter(|m| !m.lost).filter_map(|m| m.facts.as_ref());
@@ -432,7 +440,7 @@ impl Lead {
     }
 }
 
-/// What the limits of a service's copies say against one more on a node.
+/// Returns a filter reason if one more copy on `node` would exceed the service's spread limits.
 fn spread(wanted: &Wanted<'_>, node: NodeId, facts: &NodeFacts, placed: &Occupants<'_>) -> Option<Obstacle> {
     let limits = &wanted.rules.spread;
     let reached = |place: &str, name: &str, there: u32, most: Option<u32>| {
@@ -440,11 +448,11 @@ fn spread(wanted: &Wanted<'_>, node: NodeId, facts: &NodeFacts, placed: &Occupan
         Some(Obstacle::Spread { place: format!("{place}{name}"), there, most })
     };
     reached("node", "", placed.copies_on(node), limits.per_node)
-        // Others of the same bid may go to other clusters: how many come here is the home's to say.
+        // Other replicas of the same bid may go to other clusters; the home decides how many come here.
         .or_else(|| reached("cluster", "", placed.in_cluster, limits.per_cluster))
         .or_else(|| {
             let most = limits.per_zone?;
-            // A node whose zone is not known may be in any: it is not counted as a zone of its own.
+            // A node without a zone label could be in any zone, so it does not count as a zone of its own.
             let Some(zone) = label(facts, ZONE_LABEL) else {
                 return Some(Obstacle::Label { key: ZONE_LABEL.into(), value: "(any)".into() });
             };
@@ -455,7 +463,7 @@ fn spread(wanted: &Wanted<'_>, node: NodeId, facts: &NodeFacts, placed: &Occupan
         })
 }
 
-/// What a node is that `wanted` cannot live with, whatever else is there.
+/// Returns a filter reason if the node's own properties rule it out, regardless of other copies.
 fn unsuitable(wanted: &Wanted<'_>, facts: &NodeFacts) -> Option<Obstacle> {
     if wanted.once && facts.traits.unfenced {
         return Some(Obstacle::Unfenced);
@@ -467,7 +475,7 @@ fn unsuitable(wanted: &Wanted<'_>, facts: &NodeFacts) -> Option<Obstacle> {
         .or_else(|| region(facts, wanted.rules))
 }
 
-/// Of a node's labels, those that matter.
+/// Returns the node's labels that the selector refers to.
 pub(super) fn labels_asked_for(wanted: &Wanted<'_>, facts: &NodeFacts) -> BTreeMap<String, String> {
     let asked = |(key, has): &(String, String)| {
         let (_, value) = wanted.selector.iter().find(|(one, _)| one == key)?;
@@ -480,19 +488,20 @@ pub(super) fn labels_asked_for(wanted: &Wanted<'_>, facts: &NodeFacts) -> BTreeM
     facts.labels.iter().filter_map(asked).chain(met.cloned()).collect()
 }
 
-/// Released agents label their architecture by Rust's name, and manifests written for them select by it.
+/// Compares label values. Released agents label their architecture with Rust's name for it and existing
+/// manifests select by that, so both names match.
 fn is_same(key: &str, has: &str, wanted: &str) -> bool {
     has == wanted || (key == ARCH_LABEL && architecture(has) == architecture(wanted))
 }
 
-/// Whether a node is one for `wanted` and its labels, as far as other replicas cannot change that.
+/// Returns `true` if the node meets the selector and all constraints that do not depend on other replicas.
 pub(super) fn suits(wanted: &Wanted<'_>, facts: &NodeFacts) -> bool {
     has_labels(wanted.selector, facts)
         && unsuitable(wanted, facts).is_none()
         && power(wanted, facts).is_none()
 }
 
-/// The same for a home's demand.
+/// Like `is_eligible`, for a home's demand.
 pub(crate) fn takes(context: &AppContext, demand: &Demand, facts: &NodeFacts) -> bool {
     suits(&Wanted::of(context, demand, &BTreeSet::new()), facts)
 }
@@ -508,7 +517,7 @@ pub(crate) fn has_labels(selector: &[(String, String)], facts: &NodeFacts) -> bo
 }
 
 fn level(field: &str, wanted: Level, declared: Option<Level>) -> Option<Obstacle> {
-    // None and Low demand nothing a node must say.
+    // The levels None and Low need no declaration by the node.
     if wanted <= Level::Low || declared.is_some_and(|declared| declared >= wanted) {
         return None;
     }

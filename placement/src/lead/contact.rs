@@ -1,4 +1,4 @@
-//! Homes, and what may run while they are not heard.
+//! The lead's contact with homes, and the stopping of `fence` replicas whose home is silent for too long.
 
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldPhase};
@@ -9,25 +9,26 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
 use crate::attempt::Stage;
 
-/// Longest pause between two questions to a home.
+/// Maximum interval between two contact requests to a home.
 const PAUSE_MAX: Micros = Micros::from_secs(1);
-/// Shortest.
+/// Minimum interval between two contact requests to a home.
 const PAUSE_MIN: Micros = Micros::from_millis(100);
 
-/// Whether a replica may run as far as its home is concerned.
+/// A replica's permission to run, based on contact with its home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// The home has been heard lately, or need not be.
+    /// The home has answered recently, or no contact is required.
     Allowed,
-    /// A lead that has just taken office has asked, and waits a moment: it grants nothing and stops nothing.
+    /// A new lead has asked the home and briefly waits for the answer. Meanwhile it neither grants nor stops
+    /// anything.
     Awaited,
-    /// Too long ago, or not since a cold start.
+    /// The home's last answer is too old, or it has not confirmed the mandate since a cold start.
     Over,
 }
 
 impl Lead {
     pub(super) fn standing(&self, now: BootTime, m: &Mandate) -> Standing {
-        // A copy that was started without a lease runs on by that rule: only the next one waits.
+        // A copy that was started without a lease keeps running; only its successor waits for confirmation.
         if m.holds.unconfirmed && (m.placed.fenced || !matches!(m.stage, Stage::Held(_))) {
             return Standing::Over;
         }
@@ -41,13 +42,13 @@ impl Lead {
         }
     }
 
-    /// When a home was asked what it has answered last.
+    /// Returns the send time of the last request that `home` has answered.
     #[must_use]
     pub fn home_asked(&self, home: MemberId) -> Option<BootTime> {
         self.contacts.get(&home).and_then(|contact| contact.until(Micros(0)))
     }
 
-    /// Whether a node holds what may or may not go on: the home is being asked.
+    /// Returns `true` if `node` holds a copy whose permission to run is pending an answer from its home.
     pub(super) fn awaits_a_home(&self, now: BootTime, node: NodeId) -> bool {
         self.members.get(&node).into_iter().flat_map(|member| member.held.values()).any(|brief| {
             let mandate = self.mandates.get(&brief.replica);
@@ -56,7 +57,7 @@ impl Lead {
         })
     }
 
-    /// Asks homes whether they are there: those of replicas that name how long they may be silent.
+    /// Sends contact requests to the homes of replicas that have a `lost_after` limit.
     pub(super) fn ask_homes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let mut homes: std::collections::BTreeMap<MemberId, Micros> = std::collections::BTreeMap::new();
         for (_, m) in self.mandates.awake() {
@@ -77,14 +78,15 @@ impl Lead {
         }
     }
 
-    /// A home has said something else than an answer.
+    /// Handles a message from a home other than a contact answer.
     pub(super) fn home_spoke(&mut self, now: BootTime, home: MemberId) {
         if let Some(contact) = self.contacts.get_mut(&home) {
             contact.spoke(now, PAUSE_MIN);
         }
     }
 
-    /// A home has answered; what it has given away meanwhile goes first.
+    /// Handles a home's answer to a contact request. Mandates that the home has reassigned meanwhile are
+    /// recalled first.
     pub(super) fn handle_watched(
         &mut self,
         now: BootTime,
@@ -115,12 +117,12 @@ impl Lead {
         }
     }
 
-    /// Stops what may not run while its home is silent for so long. The mandate stays.
+    /// Stops replicas whose home has been silent beyond their limit. Their mandates are kept.
     pub(super) fn stop_the_unheard(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let over: Vec<ReplicaId> = self
             .mandates
             .awake()
-            // A node that has yet to report may confirm it.
+            // During a takeover, a node that has not reported yet may still confirm the mandate.
             .filter(|(_, m)| self.ready || !m.holds.unconfirmed)
             .filter(|(_, m)| !m.holds.suspended && self.standing(now, m) == Standing::Over)
             .map(|(replica, _)| replica.clone())
@@ -144,7 +146,7 @@ impl Lead {
         }
     }
 
-    /// When the next right ends.
+    /// Returns the time at which the next permission to run expires.
     pub(super) fn next_end(&self) -> Option<BootTime> {
         let is_bound = |m: &Mandate| !m.holds.suspended && m.spec.partition == PartitionPolicy::Fence;
         let ends = self.mandates.awake().filter(|(_, m)| is_bound(m));

@@ -1,26 +1,27 @@
-//! Nodes that a bid has found for replicas together. They are offered one by one, and the first would know nothing of those it
-//! talks to.
+//! Node hints from a bid that placed communicating replicas together. The replicas are then offered one by
+//! one, and without hints the first would be placed with no regard for its partners.
 //!
-//! Nothing of this is written down: without it each goes where it is best off by itself. It counts only for replicas that are
-//! offered by the home which has asked.
+//! Hints are not journalled: without one, each replica goes to the node that is best for it alone. A hint
+//! applies only to offers from the home that requested the bid.
 
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::units::{BootTime, Micros};
 
-/// How long a home may take to choose among bids, and to offer what it has chosen.
+/// Lifetime of a hint: the time a home may take to choose among bids and send its offers.
 const KEPT: Micros = Micros::from_secs(10);
-/// Most replicas that are remembered.
+/// Maximum number of hints.
 const MOST: usize = 1_024;
-/// How much more a node may cost by now, in average replicas: others have come there since.
+/// Tolerated rise in a hinted node's score since the bid, in average replicas. Other replicas may have been
+/// placed there since.
 const DEARER: f64 = 0.25;
 
-/// See the module.
+/// The nodes that recent bids chose, by replica.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Foreseen(BTreeMap<ReplicaId, Found>);
 
-/// A node that was found for a replica.
+/// The node that a bid chose for a replica.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Found {
     home: MemberId,
@@ -31,12 +32,13 @@ struct Found {
 }
 
 impl Foreseen {
-    /// Forgets what is old, so that there is room for new ones.
+    /// Removes expired hints, to make room for new ones.
     pub(super) fn clear(&mut self, now: BootTime) {
         self.0.retain(|_, found| now < found.until);
     }
 
-    /// A home has asked about a replica again, and this was found for it together with others, if anything: a node and its score.
+    /// Replaces a replica's hint after a new bid. `found` is the node and score chosen jointly with other
+    /// replicas, if any.
     pub(super) fn note(
         &mut self,
         now: BootTime,
@@ -50,14 +52,15 @@ impl Foreseen {
         }
     }
 
-    /// That node, if it was found lately, and the score up to which it is as good as then.
+    /// Returns the hinted node, unless the hint has expired, and the highest score at which that node is
+    /// still acceptable.
     pub(super) fn node(&self, now: BootTime, home: MemberId, replica: &ReplicaId) -> Option<(NodeId, f64)> {
         let found = self.0.get(replica).filter(|found| found.home == home && now < found.until)?;
         Some((found.node, found.total + DEARER))
     }
 
-    /// A replica goes to a node. If that is another one than was found, the others of its application do not follow it where
-    /// it is not.
+    /// Consumes the hint of a replica that is placed on `node`. If that is not the hinted node, the hints of
+    /// the application's other replicas are dropped too, since they assumed it.
     pub(super) fn goes(&mut self, replica: &ReplicaId, node: NodeId) {
         if self.0.remove(replica).is_some_and(|found| found.node != node) {
             self.0.retain(|other, _| other.app != replica.app);

@@ -1,30 +1,31 @@
-//! Removing a node for good, on an operator's word.
+//! Permanent removal of a node at an operator's request.
 
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord};
 
-/// Why a node stays enrolled. Nothing has changed.
+/// The reason a node cannot be removed. The state is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ForgetError {
-    /// It is the lead itself.
+    /// The node is the lead itself.
     #[error("it leads the cluster: a lead cannot forget itself")]
     Itself,
     /// This lead may not decide now.
     #[error("this lead is not in office now")]
     NoOffice,
-    /// It asks for leases.
+    /// The node still requests leases.
     #[error("it still answers: it asked for a lease {0} ago; stop its agent first")]
     Answers(Micros),
-    /// What it runs may still run.
+    /// The node's copies may still be running.
     #[error("what it runs may still run: its lease has not been waited out")]
     NotWaitedOut,
 }
 
 impl Lead {
-    /// Removes `node` for good. One that answers is refused, and so is one whose lease has not been waited out, unless
-    /// `forced`: then the operator says that nothing of it runs any more. Forgetting twice changes nothing.
+    /// Removes `node` permanently. A node that still answers is refused. So is one whose lease has not been
+    /// waited out, unless `forced`, by which the operator asserts that none of its copies runs. The call is
+    /// idempotent.
     ///
     /// # Errors
     /// [`ForgetError`].
@@ -57,7 +58,7 @@ impl Lead {
             self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
         }
         self.record(LeadRecord::Forgotten { node }, out);
-        // Nobody waits for it any more, neither a takeover nor a replica.
+        // Neither a takeover nor a replica waits for this node any more.
         self.takeover.reported(node);
         let left: Vec<ReplicaId> = self
             .mandates

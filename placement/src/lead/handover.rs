@@ -1,4 +1,5 @@
-//! What the copies of a replica that may run once only hand over: kept with its mandate, given to the next copy.
+//! Checkpoint hand-over between copies of a `fence` replica. The lead stores the checkpoint reference with
+//! the mandate and gives it to the next copy.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
@@ -8,22 +9,23 @@ use codeco_protocol::workload::WorkloadSpec;
 
 use super::{Lead, LeadOutput, LeadRecord, Mandate};
 
-/// The last reference that a copy has left.
+/// The latest checkpoint reference left by a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Left {
     pub(super) reference: Reference,
-    /// The copy that was given it, or was to be: for any later one something may have run since.
+    /// The first copy that was given this checkpoint, or was about to be. For any later copy it is not fresh,
+    /// since this one may have run.
     pub(super) next: Option<Token>,
 }
 
 impl Left {
-    /// What the home, or a node, said with the specification.
+    /// Reads the checkpoint that a home or a node included in a specification.
     pub(super) fn told(spec: &WorkloadSpec) -> Option<Self> {
         let Checkpoint { reference, fresh } = spec.checkpoint()?;
         Some(Self { reference, next: (!fresh).then(Token::default) })
     }
 
-    /// Something may have run since.
+    /// Marks the checkpoint as not fresh: a copy may have run since it was made.
     pub(super) fn outlived(self) -> Self {
         Self { next: self.next.or_else(|| Some(Token::default())), ..self }
     }
@@ -33,14 +35,14 @@ impl Left {
         LeadRecord::Left { replica, home, reference, next: self.next }
     }
 
-    /// As a copy under `token` is told.
+    /// Returns the checkpoint to give to the copy with `token`.
     fn checkpoint(&self, token: Option<Token>) -> Checkpoint {
         Checkpoint { reference: self.reference.clone(), fresh: self.next.is_none() || self.next == token }
     }
 }
 
 impl Mandate {
-    /// What the copy under `token` runs, and what it is told of those before it.
+    /// Returns the specification for the copy with `token`, including the checkpoint left by earlier copies.
     pub(super) fn spec_for(&self, token: Token) -> WorkloadSpec {
         let mut spec = self.spec.clone();
         if let Some(left) = &self.left {
@@ -51,8 +53,8 @@ impl Mandate {
 }
 
 impl Lead {
-    /// A copy has ended as ordered, and has left a reference. One whose node was silent for too long may leave it late: then
-    /// others may have run since.
+    /// Handles the checkpoint reference left by a copy that was ordered to stop. If its node was silent for
+    /// too long, the reference may arrive after other copies have run.
     pub(super) fn handle_left(
         &mut self,
         from: NodeId,
@@ -62,17 +64,19 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let is_last = self.mandates.get(&replica).is_some_and(|m| {
-            // Its node may have been waited out before it could tell: until another copy may run, it is still the last.
+            // The node may have been waited out before it could report. Its copy is still the latest until
+            // another one may run.
             let last = if m.stage.may_run() { m.stage.placement() } else { m.search.last };
             last.is_some_and(|p| p.node == from && p.token == token)
         });
-        // A lead that has taken office since may never have known that its node had it, but for that node's word.
+        // A lead elected since then may know of this copy only from the node's own report.
         let member = self.members.get(&from).filter(|member| member.reported.is_some());
         let has_it =
             member.is_some_and(|member| member.held.get(&replica).is_some_and(|of| of.token == token));
         let is_owed = self.is_owed(from, &replica, token);
         if !is_last && !(self.ready && (is_owed || member.is_some())) {
-            // Until its node has reported, this lead does not know the copy as the last one. It says so again.
+            // Until the node has reported, this lead cannot know that this was the latest copy. The node will
+            // resend the reference.
             return;
         }
         if is_last || is_owed || has_it {
@@ -81,17 +85,17 @@ impl Lead {
         self.send(from, ControlMessage::Taken { term: self.term, replica, token }, out);
     }
 
-    /// Writes down what `token` has left, unless something later is known.
+    /// Journals the checkpoint left by `token`, unless a later one is known.
     fn keep_left(&mut self, replica: &ReplicaId, token: Token, left: &Left, out: &mut Vec<LeadOutput>) {
         let given = (token.epoch, token.mandate);
         let back = self.handed_back.get(&(replica.clone(), token.epoch.owner));
         let known = match self.mandates.get(replica) {
-            // What a home has told with a later mandate may be older or newer.
+            // A checkpoint that came with a later mandate may be older or newer than this one, so it is kept.
             Some(m) => ((m.epoch, m.mandate) == given || m.left.is_none()).then_some(&m.left),
             None => back.filter(|back| (back.epoch, back.mandate) == given).map(|back| &back.left),
         };
         let Some(known) = known else { return };
-        // Whatever a copy was given is older than what it leaves itself.
+        // The checkpoint a copy was given is always older than the one it leaves.
         let is_older = |known: &Left| left.next.is_none() || known.next.is_some_and(|next| next <= token);
         if known.as_ref() == Some(left) || !known.as_ref().is_none_or(is_older) {
             return;
@@ -103,7 +107,7 @@ impl Lead {
         }
     }
 
-    /// A mandate that comes without a reference gets the one that came here too late for its home.
+    /// Gives a new mandate without a checkpoint the one that arrived here too late to reach its home.
     pub(super) fn inherit_left(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(home) = self.mandates.get(replica).filter(|m| m.left.is_none()).map(|m| m.epoch.owner)
         else {
@@ -115,7 +119,8 @@ impl Lead {
         }
     }
 
-    /// The copy under `token` is about to be told what there is. That is written down first: it may leave nothing.
+    /// Journals that the copy with `token` is about to receive the checkpoint. This comes first, because the
+    /// copy may run and leave no checkpoint of its own.
     pub(super) fn hand_over(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(replica) else { return };
         if let Some(left) = m.left.clone().filter(|left| left.next.is_none()) {
@@ -124,7 +129,7 @@ impl Lead {
         }
     }
 
-    /// What a home is told of a mandate that went back.
+    /// Builds the message that hands a mandate back to its home.
     pub(super) fn handed_back_message(
         &self,
         replica: ReplicaId,

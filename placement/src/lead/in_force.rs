@@ -1,4 +1,5 @@
-//! A copy is waited out by the rules under which it was started, not by today's lease or today's policy.
+//! Changes of lease duration and partition policy. A copy is waited out under the rules it was started with,
+//! not the current ones.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use crate::lease::LeaseConfig;
 use crate::rules::Rule;
 
 impl Mandate {
-    /// Neither the present copy nor the next one must be alone.
+    /// Returns `true` if the current and the next copy may run at the same time.
     pub(super) fn may_overlap(&self) -> bool {
         self.spec.partition == PartitionPolicy::Autonomous && !self.placed.fenced
     }
@@ -28,13 +29,14 @@ impl Lead {
         }
     }
 
-    /// The replica is `fence` now, or was when that copy was started.
+    /// Returns `true` if the replica is `fence` now, or was when the copy with `token` was started.
     pub(super) fn needs_lease(&self, m: &Mandate, token: Token) -> bool {
         m.spec.partition == PartitionPolicy::Fence
             || self.members.values().any(|member| member.fenced.contains(&token))
     }
 
-    /// A node lists that copy as promised and not started: it was placed as `fence`, whatever the policy is now.
+    /// Returns `true` if a node lists the copy as committed but not started. Such a copy was placed as
+    /// `fence`, regardless of the current policy.
     pub(super) fn waits_for_a_lease(&self, replica: &ReplicaId, token: Token) -> bool {
         let mut listed = self.members.values().filter_map(|member| member.held.get(replica));
         listed.any(|brief| {
@@ -42,18 +44,19 @@ impl Lead {
         })
     }
 
-    /// The longest lease that a node may hold, as the records say; zero if no lead has written it down.
+    /// The longest lease that a node may hold according to the records; zero if no lead has recorded one.
     pub(crate) fn recorded_lease(&self) -> Micros {
         self.longest_lease.duration
     }
 
-    /// This lead's lease, or a predecessor's while that is longer and may be out.
+    /// Returns this lead's lease settings, or a predecessor's longer lease while nodes may still hold it.
     pub(super) fn lease_in_force(&self) -> LeaseConfig {
         let lease = self.config.lease;
         if Rule::LongestLeaseCounts.holds() { lease.at_least(self.recorded_lease()) } else { lease }
     }
 
-    /// Writes this lead's lease down: a longer one before its first grant, a shorter one when the longer ones have ended.
+    /// Journals this lead's lease duration: a longer one before the first grant, a shorter one after all
+    /// longer leases have expired.
     pub(super) fn record_lease(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let (known, duration) = (self.longest_lease, self.config.lease.duration);
         if duration > known.duration || (duration < known.duration && now >= self.inherited_leases_end) {
@@ -61,7 +64,8 @@ impl Lead {
         }
     }
 
-    /// Called before `next` becomes a mandate's specification.
+    /// Holds back the next copy if `next` changes the policy to `fence`. Call this before `next` becomes the
+    /// mandate's specification.
     pub(super) fn note_policy(
         &mut self,
         replica: &ReplicaId,
@@ -76,7 +80,7 @@ impl Lead {
         }
     }
 
-    /// Nodes on which a copy may run beside the one that this lead counts as held.
+    /// Returns the nodes that may run a copy other than the one this lead counts as held.
     pub(super) fn may_have_a_copy(&self, replica: &ReplicaId) -> BTreeSet<NodeId> {
         let held = self.mandates.get(replica).and_then(|m| m.stage.placement()).map(|p| p.token);
         let may = self.members.iter().filter(|(node, member)| {
@@ -87,7 +91,7 @@ impl Lead {
         may.map(|(node, _)| *node).collect()
     }
 
-    /// Lets the first copy with a lease be placed once the end of all those without one is proven.
+    /// Allows the first `fence` copy to be placed once all copies without a lease are proven to have ended.
     pub(super) fn settle_unleased(&mut self, out: &mut Vec<LeadOutput>) {
         let waiting = self.mandates.awake().filter(|(_, m)| m.holds.unleased);
         for replica in waiting.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {

@@ -1,4 +1,4 @@
-//! A lead as its shell sees it: configuration, inputs and outputs.
+//! The lead's interface to its shell: configuration, inputs and outputs.
 
 use codeco_protocol::ids::{ClusterName, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
@@ -14,23 +14,24 @@ use crate::lease::LeaseConfig;
 /// Settings that do not change while the process lives.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LeadConfig {
-    /// The wall clock when the machine booted, for schedules.
+    /// The wall-clock time at which the machine booted, for job schedules.
     pub booted: WallTime,
-    /// The lead itself.
+    /// The lead's member id.
     pub id: MemberId,
     /// Its cluster.
     pub cluster: ClusterName,
     /// The length of leases, and their margins.
     pub lease: LeaseConfig,
-    /// The wait for the answer to a reservation, while nodes answer in time.
+    /// The initial and minimum timeout for a reservation. The timeout grows if nodes answer late.
     pub answer_within: Micros,
     /// Time between repeats of an unanswered order.
     pub resend: Micros,
-    /// The time that an accepted replica without a node is kept before its mandate is handed back to a home that asks for it.
+    /// The time an accepted replica may stay without a node before its mandate is handed back, provided that
+    /// the home still offers it.
     pub hand_back_after: Micros,
-    /// Capacity of the cluster's uplink, where it is declared.
+    /// Capacity of the cluster's uplink, if declared.
     pub uplink: Option<BitsPerSecond>,
-    /// Of the copies that nodes have left behind, at most so many are placed anew in any second.
+    /// Maximum number of replicas moved off lost nodes in any second.
     pub moves_per_second: u64,
     /// The time that replicas on a drained node wait for a plan; zero without a planner.
     pub plan_within: Micros,
@@ -58,11 +59,12 @@ impl LeadConfig {
 /// An input of a lead.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LeadInput {
-    /// Begin (again) under a term that was won; one that is not above every known one is ignored.
+    /// Starts leading in a term that was won. A term that is not above all known terms is ignored.
     TakeOffice(Term),
-    /// The same for a member that has seen no term since it started: the whole cluster may have been off.
+    /// Like `StartTerm`, for a member that has seen no term since it started: the whole cluster may have been
+    /// off.
     TakeOfficeCold(Term),
-    /// The lead's own right to act, as the election grants it.
+    /// The end of the lead's own lease, as granted by the voters.
     OwnLease(BootTime),
     /// A control message of an authenticated member: a node of this cluster, or a home.
     Message {
@@ -71,7 +73,7 @@ pub enum LeadInput {
         /// The message.
         message: ControlMessage,
     },
-    /// Forecasts. Forgotten at the next start: it is only advice.
+    /// Forecasts. They are only advice and are not persisted.
     Advice(Advice),
     /// The wall clock, for schedules.
     Clock(WallTime),
@@ -82,73 +84,74 @@ pub enum LeadInput {
 /// An effect for the shell to carry out, in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LeadOutput {
-    /// On disk before anything that follows.
+    /// A record that must be persisted before any later output is carried out.
     Journal(LeadRecord),
-    /// To a member.
+    /// A message to a member.
     Send {
         /// The receiver.
         to: MemberId,
         /// The message.
         message: ControlMessage,
     },
-    /// Evidence to keep.
+    /// A decision record to keep.
     Decided(Box<Decision>),
-    /// Something people should see.
+    /// An event for operators.
     Note(LeadNote),
-    /// Out of office from now on: only a term above this one can decide here.
+    /// The lead has stopped deciding. It needs a term above this one to continue.
     NeedsTerm(Term),
 }
 
-/// Something people should see.
+/// An event for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeadNote {
     /// A term has begun.
     TookOffice(Term),
-    /// Every member has reported or was waited out: decisions are made again.
+    /// Every member has reported or was waited out, so the lead makes decisions again.
     Ready(Term),
     /// A node enrolled for the first time.
     Enrolled(NodeName),
-    /// A node's lease has been waited out: what needs one no longer runs there.
+    /// A node's lease has been waited out, so its `fence` copies no longer run.
     NodeLost(NodeName),
-    /// An operator has removed a node for good.
+    /// An operator has removed a node permanently.
     Forgotten(NodeName),
     /// A lost node answers again.
     NodeBack(NodeName),
-    /// A replica runs nowhere for now.
+    /// No node can take a replica for now.
     Unplaceable(ReplicaId, String),
-    /// A replica was promised by a node.
+    /// A node has committed to run a replica.
     Placed(ReplicaId, NodeName, Token),
-    /// A copy that another has replaced is being stopped.
+    /// A replaced copy is being stopped.
     Revoked(ReplicaId, NodeName, Token),
-    /// A copy serves on while the one that is to replace it is placed.
+    /// A copy keeps serving while its replacement is placed.
     Overlaps(ReplicaId, NodeName, Token),
-    /// A copy is to give way to a replica of a higher class: which.
+    /// A copy is being preempted for the named replica of a higher class.
     Preempted(ReplicaId, NodeName, String),
-    /// A planned move to a node is left out: why.
+    /// A planned move to a node is skipped, for the given reason.
     Stays(ReplicaId, NodeName, String),
-    /// A copy unknown to this lead was found and taken over.
+    /// A copy unknown to this lead was found and adopted.
     Adopted(ReplicaId, NodeName, Token),
-    /// Another home speaks for a replica from now on; what runs is left alone.
+    /// A replica has a new home. Its running copy is not affected.
     Rehomed(ReplicaId, Epoch),
     /// A mandate went back to its home.
     HandedBack(ReplicaId, String),
-    /// A copy that was found runs on without the bandwidth of its ASSURED channels: a link has no room for it.
+    /// An adopted copy keeps running without bandwidth reserved for its ASSURED channels, because a link is
+    /// full.
     Unassured(ReplicaId, String),
     /// A message of an older lead or an older epoch was ignored.
     Ignored(String),
-    /// A copy is stopped because its home has been silent for as long as it may be.
+    /// A copy is stopped because its home has been silent beyond its limit.
     HomeLost(ReplicaId),
     /// After a cold start a replica waits for its home.
     AwaitsHome(ReplicaId),
     /// A replica that has become `fence` waits for a lost node, which may run it without a lease.
     AwaitsNode(ReplicaId, NodeName),
-    /// The home is heard again: the replica may run.
+    /// The home answers again, so the replica may run.
     HomeHeard(ReplicaId),
-    /// Most nodes went missing at once: what was left behind there waits for them.
+    /// Most nodes went missing at once. Their replicas wait for them and are not moved.
     BrakeEngaged(Missing),
-    /// That is over.
+    /// The brake was released.
     BrakeReleased {
-        /// An operator has said so; otherwise enough have come back.
+        /// True if an operator released it; false if enough nodes came back.
         by_operator: bool,
     },
 }

@@ -1,7 +1,9 @@
-//! Jobs: a replica that has finished gets no further copy until its specification changes, or its schedule says so.
+//! Jobs: a replica that has finished gets no new copy until its specification changes or its next scheduled
+//! time comes.
 //!
-//! The lead writes that down among its records, so it holds whatever becomes of the node and while the home is away. The next
-//! time counts from the end of the last run: runs never overlap, and of the times missed in an outage one is made up for.
+//! The lead journals that a job has finished, so this survives the loss of the node and does not depend on
+//! the home. The next run is scheduled from the end of the last one. Runs therefore never overlap, and all
+//! runs missed in an outage are made up by a single one.
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{Leaving, RunPhase};
@@ -12,11 +14,12 @@ use super::replace::Told;
 use super::{Cause, Lead, LeadOutput, Mandate};
 use crate::attempt::Stage;
 
-/// A time of rest further ahead than this was read from a clock that has been set back since.
+/// A finish time further in the future than this means that the clock has been set back since.
 const SKEW_MAX_MS: u64 = 600_000;
 
 impl Mandate {
-    /// Its copy has ended, and that is not written down yet. A scheduled run that fails is over too.
+    /// Returns `true` if the job's copy has ended and this is not journalled yet. A failed scheduled run
+    /// counts as ended too.
     pub(super) fn has_just_finished(&self) -> bool {
         let has_ended = match self.placed.run {
             RunPhase::Finished => self.spec.is_job(),
@@ -29,7 +32,7 @@ impl Mandate {
             && !self.is_outdated()
     }
 
-    /// The home's report of a job that has no copy.
+    /// Returns the report to the home for a finished job that has no copy.
     pub(super) fn told_at_rest(&self) -> Option<Told> {
         self.holds.finished.filter(|_| self.stage == Stage::Idle)?;
         let none = || {
@@ -51,14 +54,14 @@ impl Lead {
         WallTime(self.config.booted.0.saturating_add(now.0 / 1_000))
     }
 
-    /// A specification with a schedule begins by waiting for its first time.
+    /// Makes a newly specified scheduled job wait for its first scheduled time.
     pub(super) fn await_first_time(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         if let Some(m) = self.mandates.get(replica).filter(|m| m.spec.schedule().is_some()) {
             self.record(m.finished_mark(replica, Some(self.wall(now))), out);
         }
     }
 
-    /// Writes down the jobs that have ended, and wakes those whose time has come.
+    /// Journals the jobs that have ended, and restarts those whose scheduled time has come.
     pub(super) fn tend_jobs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wall = self.wall(now);
         let news = |(replica, m): (&ReplicaId, &Mandate)| {
@@ -77,7 +80,7 @@ impl Lead {
             self.record(m.finished_mark(&replica, since), out);
             if let Some(m) = self.mandates.get_mut(&replica).filter(|_| since.is_none()) {
                 (m.search.cause, m.search.next_try, m.search.idle_since) = (Cause::Scheduled, now, None);
-                // The last run is kept until now, for its log.
+                // The previous run's copy was kept until now, for its log.
                 if m.stage.close() {
                     m.placed.next_send = now;
                 }

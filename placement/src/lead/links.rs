@@ -1,6 +1,6 @@
-//! What is reserved on the links of nodes, and what one more copy would add.
+//! Bandwidth reservations on node links, and the check whether one more copy fits.
 //!
-//! Whoever looks for a node asks this of each: what does not depend on the node is reckoned once.
+//! The check runs for every candidate node, so the values that do not depend on the node are computed once.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +12,22 @@ use codeco_protocol::workload::ChannelSpec;
 use super::Lead;
 use super::constraints::{Occupant, Wanted};
 
-/// What is reserved on links, as one replica sees it that looks for a node.
+/// Link reservations, as they affect the placement of one replica.
 pub(super) struct Links {
-    /// What the uplink lacks for it, wherever it goes.
+    /// The filter reason if the uplink lacks bandwidth for the replica. It applies to every node.
     uplink: Option<Obstacle>,
-    /// Whether its channels may leave the cluster.
+    /// True if its channels may leave the cluster.
     leaves: bool,
-    /// The bandwidth of each of its channels, and where the other end is.
+    /// The bandwidth of each of its channels, and the nodes of the other end.
     own: Vec<(BitsPerSecond, Spots)>,
-    /// What stands against it unless it goes to that very node: others there would talk to it over a link without room.
+    /// Nodes with partner copies whose link has no room for traffic to this replica. Each reason applies
+    /// unless the replica goes to that same node.
     others: Vec<(NodeId, Obstacle)>,
-    /// On the link of each node now.
+    /// The bandwidth currently reserved on each node's link.
     reserved: BTreeMap<NodeId, BitsPerSecond>,
 }
 
-/// Where copies of a service are, as far as it matters to one copy of another: on one node, or on several.
+/// The nodes of a service's copies, reduced to what a partner needs to know: one node or several.
 #[derive(Clone, Copy, Default)]
 struct Spots {
     one: Option<NodeId>,
@@ -38,14 +39,15 @@ impl Spots {
         self.several |= *self.one.get_or_insert(node) != node;
     }
 
-    /// Whether there is one on another node than `node`.
+    /// Returns `true` if a copy is on a node other than `node`.
     fn are_beyond(&self, node: NodeId) -> bool {
         self.several || self.one.is_some_and(|one| one != node)
     }
 }
 
 impl Lead {
-    /// What the links of the cluster lack for one more copy to be on `node`: the first by their nodes.
+    /// Returns a filter reason if a link lacks bandwidth for one more copy on `node`. Of several such node
+    /// links, the first in node order is named.
     pub(super) fn link_obstacle(&self, node: NodeId, links: &Links) -> Option<Obstacle> {
         if links.uplink.is_some() {
             return links.uplink.clone();
@@ -60,7 +62,8 @@ impl Lead {
         here.or_else(|| others.map(|(_, obstacle)| obstacle.clone()))
     }
 
-    /// What of that is the same for every node; nothing if nothing is reserved for `wanted`.
+    /// Computes the node-independent part of the link check. Returns `None` if `wanted` reserves no
+    /// bandwidth.
     pub(super) fn links(&self, wanted: &Wanted<'_>, of_app: &[Occupant<'_>]) -> Option<Links> {
         let (channels, service, app) =
             (&wanted.context.channels, &wanted.replica.service, wanted.replica.app);
@@ -73,7 +76,8 @@ impl Lead {
         }
         let ends = |service: &ServiceName| spots.get(&(app, service)).copied().unwrap_or_default();
         let own = |channel: &ChannelSpec| Some((channel.reserves()?, ends(channel.other_end(service)?)));
-        // Who had the other end beside it, or nowhere, has it elsewhere too from then on.
+        // A partner copy whose other ends were all on its own node, or not placed, now needs bandwidth on its
+        // link too.
         let mut more: BTreeMap<NodeId, BitsPerSecond> = BTreeMap::new();
         for other in of_app.iter().filter(|other| !other.uplink && !ends(service).are_beyond(other.node)) {
             let talk = |channel: &&ChannelSpec| channel.other_end(&other.replica.service) == Some(service);
@@ -94,7 +98,7 @@ impl Lead {
         })
     }
 
-    /// What the link of the node `at` lacks for `more` than is reserved there.
+    /// Returns a filter reason if the link of node `at` has no room for `more` on top of its reservations.
     pub(super) fn lacking_link(
         &self,
         at: NodeId,
@@ -115,7 +119,7 @@ fn has_channels(occupant: &&Occupant<'_>) -> bool {
     occupant.channels.iter().any(|channel| channel.reserves().is_some())
 }
 
-/// Where the copies of each service are that have bandwidth reserved.
+/// Returns the nodes of each service's copies, for copies that reserve bandwidth.
 fn spots<'a>(
     occupants: impl Iterator<Item = &'a Occupant<'a>>,
 ) -> BTreeMap<(AppUid, &'a ServiceName), Spots> {
@@ -126,7 +130,7 @@ fn spots<'a>(
     spots
 }
 
-/// What occupants reserve on the link of each node.
+/// Returns the bandwidth that `occupants` reserve on each node's link.
 pub(super) fn usage<'a>(
     occupants: impl Iterator<Item = &'a Occupant<'a>> + Clone,
 ) -> BTreeMap<NodeId, BitsPerSecond> {
@@ -140,8 +144,8 @@ pub(super) fn usage<'a>(
                 continue;
             };
             let ends = spots.get(&(replica.app, other)).copied().unwrap_or_default();
-            // What was granted of the uplink is reserved on the way to it too, also while the other end is still here: it
-            // may leave any time, and then nobody is asked.
+            // Uplink bandwidth is also reserved on the node's link, even while the other end is still in this
+            // cluster. That end may leave at any time, without a check here.
             if occupant.uplink || ends.are_beyond(occupant.node) {
                 *used.entry(occupant.node).or_default() += bandwidth;
             }

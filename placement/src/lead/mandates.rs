@@ -1,7 +1,7 @@
-//! The mandates of a lead, and which of them something may have to be done with.
+//! The lead's mandates, split into those that may need work («awake») and those that do not («at rest»).
 //!
-//! Most replicas serve, and nothing changes for days. A lead that went through all of them for each message would need time that
-//! grows with the square of its cluster. So those at rest are left out, and what they come to is known by application.
+//! Most replicas serve unchanged for days. Scanning all of them for each message would take time quadratic in
+//! the cluster's size. So mandates at rest are skipped, and their totals are cached per application.
 
 use std::collections::BTreeMap;
 
@@ -15,25 +15,26 @@ use super::usual::Demand;
 use super::{Mandate, is_available};
 use crate::attempt::Stage;
 
-/// Those of an application.
+/// The mandates of one application.
 type Replicas = BTreeMap<ReplicaId, Mandate>;
 
-/// See the module. A mandate is either awake or at rest.
+/// All mandates of a lead. Each one is either awake or at rest.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Mandates {
-    /// Those that have changed since they were last looked at, or wait for something. Applications that have any, or had.
+    /// Mandates that have changed since the last pass or are waiting for something, by application. An
+    /// application's map may be empty.
     awake: BTreeMap<AppUid, Replicas>,
     resting: BTreeMap<AppUid, Replicas>,
     len: usize,
     /// Applications by name, and the number of their mandates.
     names: BTreeMap<(Namespace, AppName, AppUid), usize>,
-    /// Applications that have only such.
+    /// Cached totals of the applications whose mandates are all at rest.
     at_rest: BTreeMap<AppUid, Sums>,
-    /// What these have reserved on the links of nodes.
+    /// The bandwidth that the applications in `at_rest` reserve on each node's link.
     reserved: BTreeMap<NodeId, u128>,
 }
 
-/// What the replicas of an application come to.
+/// Totals over the replicas of an application.
 #[derive(Debug, Clone)]
 struct Sums {
     demand: Demand,
@@ -41,14 +42,15 @@ struct Sums {
 }
 
 impl PartialEq for Mandates {
-    /// Whether they are the same, whoever has looked at them.
+    /// Compares the mandates, ignoring which of them are awake.
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
 impl Mandate {
-    /// Whether nothing is to be done with it before something changes, as far as can be told without its node.
+    /// Returns `true` if the mandate needs no work until something changes. The state of its node is not
+    /// checked here.
     pub(super) fn is_at_rest(&self) -> bool {
         let Stage::Held(p) = self.stage else { return false };
         let knows = self.talk.told.as_ref().is_some_and(|told| {
@@ -58,11 +60,11 @@ impl Mandate {
         knows
             && is_available(self.placed.run)
             && !self.has_just_finished()
-            // Its next time is waited for.
+            // A scheduled job stays awake to wait for its next run.
             && (self.holds.finished.is_none() || self.spec.schedule().is_none())
             && self.change.outgoing.is_none()
             && self.change.gives_way.is_none()
-            // Its home is asked again and again whether it is there.
+            // A mandate with `lost_after` stays awake, because its home is polled.
             && self.spec.lost_after.is_none()
             && !(self.recalled || self.holds.suspended || self.holds.unconfirmed || self.holds.unleased || self.is_outdated())
     }
@@ -82,18 +84,18 @@ impl Mandates {
         self.get(replica).is_some()
     }
 
-    /// All of them, in the order of replicas.
+    /// Iterates over all mandates, in replica order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
         in_order(self.awake(), self.resting.values().flatten())
     }
 
-    /// Those of an application, in the same order.
+    /// Iterates over the mandates of one application, in replica order.
     pub(super) fn of_app(&self, app: AppUid) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
         let [awake, resting] = [&self.awake, &self.resting].map(|apps| apps.get(&app).into_iter().flatten());
         in_order(awake, resting)
     }
 
-    /// Those for the same service and index of other applications with the same name.
+    /// Iterates over the mandates with the same service and index in other applications of the same name.
     pub(super) fn namesakes(
         &self,
         replica: &ReplicaId,
@@ -105,23 +107,24 @@ impl Mandates {
             .filter_map(|app| self.get(&ReplicaId { app, ..replica.clone() }))
     }
 
-    /// Those that may not be at rest, in the order of replicas.
+    /// Iterates over the awake mandates, in replica order.
     pub(super) fn awake(&self) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
         self.awake.values().flatten()
     }
 
-    /// Does something with each of those that may not be at rest.
+    /// Calls `act` on each awake mandate.
     pub(super) fn each_awake(&mut self, mut act: impl FnMut(&ReplicaId, &mut Mandate)) {
         self.awake.values_mut().flatten().for_each(|(replica, m)| act(replica, m));
     }
 
-    /// One that is about to change.
+    /// Wakes a mandate and returns it for modification.
     pub(super) fn get_mut(&mut self, replica: &ReplicaId) -> Option<&mut Mandate> {
         self.wake(replica);
         self.awake.get_mut(&replica.app)?.get_mut(replica)
     }
 
-    /// Changes one in a way that may leave it at rest: neither what it demands nor where it is.
+    /// Modifies a mandate, and wakes it only if it is no longer at rest. `change` must not alter its demands
+    /// or its node.
     pub(super) fn tell(&mut self, replica: &ReplicaId, change: impl FnOnce(&mut Mandate)) {
         let awake = self.awake.get_mut(&replica.app).and_then(|all| all.get_mut(replica));
         if let Some(m) = awake {
@@ -153,12 +156,12 @@ impl Mandates {
         Some(removed)
     }
 
-    /// Whether one may not be at rest.
+    /// Returns `true` if the mandate is awake.
     pub(super) fn is_awake(&self, replica: &ReplicaId) -> bool {
         self.awake.get(&replica.app).is_some_and(|awake| awake.contains_key(replica))
     }
 
-    /// Something may have to be done with one.
+    /// Marks a mandate as possibly needing work.
     pub(super) fn wake(&mut self, replica: &ReplicaId) {
         let Some(all) = self.resting.get_mut(&replica.app) else { return };
         let Some((replica, m)) = all.remove_entry(replica) else { return };
@@ -168,7 +171,7 @@ impl Mandates {
         self.awake_of(replica.app).insert(replica, m);
     }
 
-    /// The same of all that `which` names.
+    /// Wakes all mandates that match `which`.
     pub(super) fn wake_those(&mut self, which: impl Fn(&Mandate) -> bool) {
         let which: Vec<ReplicaId> =
             self.iter().filter(|(_, m)| which(m)).map(|(replica, _)| replica.clone()).collect();
@@ -186,7 +189,7 @@ impl Mandates {
         self.awake.entry(app).or_default()
     }
 
-    /// Leaves out those of which `rests` says that nothing is to be done on their nodes either.
+    /// Puts to rest the mandates that need no work. `rests` must confirm that their nodes need none either.
     pub(super) fn let_rest(&mut self, rests: impl Fn(&ReplicaId, &Mandate) -> bool) {
         let Self { awake, resting, at_rest, reserved, .. } = self;
         awake.retain(|app, replicas| {
@@ -210,17 +213,17 @@ impl Mandates {
         });
     }
 
-    /// Applications of which some replicas may not be at rest.
+    /// Iterates over the applications that may have awake mandates.
     pub(super) fn apps_awake(&self) -> impl Iterator<Item = AppUid> {
         self.awake.keys().copied()
     }
 
-    /// What all other applications demand.
+    /// Iterates over the cached demands of the applications that are entirely at rest.
     pub(super) fn demands_at_rest(&self) -> impl Iterator<Item = (AppUid, &Demand)> {
         self.at_rest.iter().map(|(app, sums)| (*app, &sums.demand))
     }
 
-    /// What is reserved on the links of nodes, but for an application.
+    /// Returns the bandwidth reserved on each node's link by all applications except `app`.
     pub(super) fn reserved_without(&self, app: AppUid) -> BTreeMap<NodeId, BitsPerSecond> {
         let own = self.at_rest.get(&app).map(|sums| &sums.reserved);
         let without = |(node, sum): (&NodeId, &u128)| {
@@ -242,7 +245,7 @@ fn name_of(replica: &ReplicaId, m: &Mandate) -> (Namespace, AppName, AppUid) {
     (m.spec.namespace.clone(), m.spec.app.clone(), replica.app)
 }
 
-/// Two that are in the order of replicas, as one that is.
+/// Merges two iterators that are sorted by replica.
 fn in_order<'a>(
     some: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
     others: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,

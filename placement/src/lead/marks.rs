@@ -1,7 +1,9 @@
-//! Marks among a lead's records, in a form that voters of the version before store and hand on.
+//! Markers: newer kinds of lead state, encoded as records that voters of the previous version can store and
+//! replicate.
 //!
-//! A voter stops at a record that it cannot read, so a new variant would stall a cluster in the middle of its upgrade. Marks
-//! are records about nodes that do not exist instead: ids of members are random UUIDs, and these have no valid version.
+//! A voter stops at a record that it cannot decode, so a new variant would stall a cluster in the middle of
+//! an upgrade. Markers are instead encoded as records about nodes that cannot exist: member ids are random
+//! UUIDs, and the marker ids have no valid UUID version.
 
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::token::{Attempt, Term, Token};
@@ -12,12 +14,13 @@ use super::{Lead, LeadRecord, Mandate};
 const LEASES: NodeId = MemberId(u128::MAX);
 const FINISHED: NodeId = MemberId(u128::MAX - 3);
 
-/// A reason why a mandate's next copy waits. Written as a debt: a copy may run where this lead does not see it.
+/// A reason to hold back a mandate's next copy. It is journalled as an `Owed` record, since a copy may be
+/// running unseen by this lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Doubt {
     /// The home may have given the replica to another cluster.
     Unconfirmed,
-    /// A copy may run without a lease, as its policy was then.
+    /// A copy may still run without a lease, under the replica's earlier policy.
     Unleased,
 }
 
@@ -43,7 +46,7 @@ impl Doubt {
 /// The longest lease that a node may hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct LongestLease {
-    /// Grows with each change: older voters keep the record with the highest number.
+    /// Increases with each change, because older voters keep the record with the highest number.
     pub(super) version: u64,
     pub(super) duration: Micros,
 }
@@ -58,8 +61,8 @@ impl LongestLease {
 }
 
 impl Mandate {
-    /// A job has had nothing to do since that time, or has again. The mark names mandate and generation, because older voters
-    /// keep it beyond both.
+    /// Returns the marker that a job has been finished since `since`, or clears it for `None`. The marker
+    /// includes mandate and generation, because older voters keep it after either has changed.
     pub(super) fn finished_mark(&self, replica: &ReplicaId, since: Option<WallTime>) -> LeadRecord {
         let (node, replica) = (FINISHED, replica.clone());
         match since {
@@ -73,7 +76,7 @@ impl Mandate {
         Token { epoch: self.epoch, mandate: self.mandate, term, attempt: Attempt(since.0) }
     }
 
-    /// The marks that stand for its doubts.
+    /// Returns the marker records for this mandate's current state.
     pub(super) fn marks(&self, replica: &ReplicaId) -> impl Iterator<Item = LeadRecord> {
         let raised = Doubt::ALL
             .into_iter()
@@ -85,7 +88,7 @@ impl Mandate {
 }
 
 impl Lead {
-    /// Takes a record if it is a mark.
+    /// Applies `record` and returns `true` if it is a marker.
     pub(super) fn replay_mark(&mut self, record: &LeadRecord) -> bool {
         let (node, replica, raised) = match record {
             LeadRecord::Owed { node, replica, .. } => (node, replica, true),

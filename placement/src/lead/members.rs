@@ -11,7 +11,7 @@ use super::{Cause, HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate,
 use crate::attempt::Stage;
 use crate::lease::LeadLease;
 
-/// What a node asks with.
+/// The fields of a node's lease request.
 pub(super) struct LeaseRequest {
     pub(super) nonce: u64,
     pub(super) term_seen: Term,
@@ -21,7 +21,7 @@ pub(super) struct LeaseRequest {
     pub(super) told: Told,
 }
 
-/// What a node holds, as it says under a new term.
+/// A node's full report of its copies, sent for a new term.
 pub(super) struct Report {
     pub(super) term: Term,
     pub(super) facts: NodeFacts,
@@ -43,15 +43,17 @@ impl Lead {
         {
             return;
         }
-        // What it left out it has told this lead before; if not, it reports below.
+        // A node omits its facts if it has already sent them to this lead. If the lead lacks them, it
+        // requests a report below.
         let known = self.members.get(&from).and_then(|member| member.facts.as_ref());
         let is_known = facts.is_some() || known.is_some_and(|known| known.incarnation == incarnation);
         if !term_seen.is_believed() {
-            // Above it there would be no room for the leads after this one.
+            // Adopting such a high term would leave no term numbers for later leads.
             return;
         }
         if term_seen > self.term {
-            // Somebody else took office after this lead: whether it has ended is for the voters to say.
+            // Another lead was elected after this one. Only the voters can decide whether that term has
+            // ended.
             self.needs_term(term_seen, out);
             return;
         }
@@ -60,8 +62,8 @@ impl Lead {
         }
         let reported = self.members.get(&from).and_then(|member| member.reported);
         if reported != Some(incarnation) || term_seen != self.term || self.holds_what_may_be_adopted(from) {
-            // Nothing is granted before the node has said, under this term, what it holds. A copy that came back and
-            // is still wanted is taken over from such a report, because only that says of which generation it is.
+            // No lease is granted until the node has reported its copies in this term. A returning copy that
+            // is still wanted is also adopted from a report, because only a report includes its generation.
             if let Some(member) = self.members.get_mut(&from) {
                 member.reported = None;
                 member.next_fence = now + self.config.resend;
@@ -70,7 +72,7 @@ impl Lead {
             return;
         }
         if self.awaits_a_home(now, from) {
-            // The node asks again, and its present lease goes on meanwhile.
+            // The node will ask again; its current lease stays valid meanwhile.
             return;
         }
         let revoke = self.settle_held(now, from, out);
@@ -139,7 +141,7 @@ impl Lead {
         true
     }
 
-    /// Takes a node's word about itself. `facts`: none if they are as before.
+    /// Updates a node's state from its lease request or report. `facts` is `None` if they are unchanged.
     fn hear(
         &mut self,
         now: BootTime,
@@ -154,7 +156,7 @@ impl Lead {
             && held.iter().all(|brief| member.held.get(&brief.replica) == Some(brief));
         self.stirred |= facts.is_some() || !as_before || member.refused_with.is_some() || member.lost;
         if told.is_before(member.told) {
-            // It was overtaken by what the node has said since.
+            // A newer message from this node has already been handled.
             member.heard = Some(now);
             return;
         }
@@ -188,9 +190,9 @@ impl Lead {
         }
     }
 
-    /// A report made under this term proves the end of every copy of an older term that it does not list: orders of
-    /// older terms are stale there from now on. About this term's own copies it proves nothing, also if it comes from
-    /// another incarnation: it may have been overtaken.
+    /// Ends the attempts of older terms that a report omits. A report made in this term proves their end,
+    /// because the node now rejects orders of older terms. It proves nothing about this term's copies, even
+    /// if it comes from another incarnation, since it may have been delayed.
     fn close_what_a_report_disproves(
         &mut self,
         node: NodeId,
@@ -225,8 +227,8 @@ impl Lead {
         }
     }
 
-    /// Whether a copy that another is to replace, or has replaced, is to go now. One that needs a lease goes at once;
-    /// one that does not goes when the other is ready, so that there is always one.
+    /// Returns `true` if a copy that is being or has been replaced should stop now. A `fence` copy stops at
+    /// once. Any other stops when its replacement is ready, so that one copy always serves.
     pub(super) fn is_to_go(&self, replica: &ReplicaId, token: Token) -> bool {
         self.mandates.get(replica).is_none_or(|m| {
             self.needs_lease(m, token)
@@ -237,7 +239,7 @@ impl Lead {
         })
     }
 
-    /// Sets what a node holds against what this lead wants. Returns the tokens to be stopped there.
+    /// Compares a node's copies with the desired state. Returns the tokens to stop on that node.
     fn settle_held(
         &mut self,
         now: BootTime,
@@ -252,8 +254,8 @@ impl Lead {
             let (replica, token) = (brief.replica, brief.token);
             let owed = self.is_owed(node, &replica, token);
             if brief.phase == HeldPhase::Reserved && owed && self.is_to_go(&replica, token) {
-                // Given up while its commit was under way. Were it not closed before that arrives, it would start
-                // under the lease that is granted now.
+                // This attempt was abandoned while its Commit was in flight. It must be closed before the
+                // Commit arrives, or it would start under the lease being granted now.
                 revoke.push((replica, token));
                 continue;
             }
@@ -279,7 +281,8 @@ impl Lead {
         revoke
     }
 
-    /// What was left behind on a node that no longer lists it. The order to close it is for the answer, which settles.
+    /// Returns the owed copies that the node no longer lists. They are closed anyway, because the node's
+    /// answer settles the record.
     fn owed_and_unlisted(&self, node: NodeId) -> Vec<(ReplicaId, Token)> {
         let (Some(member), Some(owed)) = (self.members.get(&node), self.owed.get(&node)) else {
             return Vec::new();
@@ -291,8 +294,8 @@ impl Lead {
         unlisted.map(|(replica, token)| (replica.clone(), *token)).collect()
     }
 
-    /// A promise that its node does not list was made after the node spoke, or is in doubt: the commit is repeated,
-    /// and the node's answer settles it, as does a new report.
+    /// Rechecks held copies that their node does not list. Such a copy was committed after the list was sent,
+    /// or may be gone. The node's answer to a repeated Commit decides this, as does a new report.
     fn ask_again_about_unlisted(&mut self, now: BootTime, node: NodeId) {
         let Some(member) = self.members.get_mut(&node) else { return };
         self.mandates.each_awake(|replica, mandate| {
@@ -301,7 +304,8 @@ impl Lead {
                 && member.held.get(replica).is_none_or(|h| h.token != p.token)
             {
                 if p.token.term < self.term {
-                    // A commit of an older term would be called stale, which proves nothing; a report does.
+                    // A Commit of an older term would be answered with `Stale`, which proves nothing, so
+                    // request a report.
                     member.reported = None;
                     member.next_fence = now;
                 } else {
@@ -312,7 +316,7 @@ impl Lead {
         });
     }
 
-    /// Members that have not reported to this term are told of it again.
+    /// Resends `Fence` to the members that have not reported in this term.
     pub(super) fn fence_the_silent(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let due: Vec<NodeId> = self
             .members
@@ -328,14 +332,14 @@ impl Lead {
         }
     }
 
-    /// Members whose lease has surely ended.
+    /// Marks as lost the members whose lease has certainly expired.
     pub(super) fn wait_out_the_lost(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let lost: Vec<NodeId> = self
             .members
             .iter()
             .filter(|_| now >= self.inherited_leases_end)
             .filter(|(_, member)| !member.lost && member.lease.is_waited_out(now, &self.config.lease))
-            // One that has just reported is about to ask for a lease: it is there.
+            // A node that has just reported is alive and about to request a lease.
             .filter(|(_, member)| {
                 let since = member.heard.map(|heard| now.since(heard));
                 member.reported.is_none() || since.is_none_or(|since| since >= self.config.lease.wait_out())
@@ -361,21 +365,22 @@ impl Lead {
         self.look_at_brake(now, out);
     }
 
-    /// Every copy on a lost node becomes a debt, and its replica free to be placed again.
+    /// Records every copy on a lost node as owed, and frees its replica to be placed again.
     fn leave_behind(&mut self, now: BootTime, node: NodeId, out: &mut Vec<LeadOutput>) {
         let copies: Vec<(ReplicaId, Token, bool)> = self
             .mandates
             .iter()
             .filter_map(|(replica, m)| {
                 let p = m.stage.placement().filter(|p| p.node == node)?;
-                // An autonomous copy may run on for as long as the node is away: a recall waits for it.
+                // An `autonomous` copy may keep running while its node is away, so a recall waits for it.
                 let waits =
                     m.recalled && m.spec.partition == PartitionPolicy::Autonomous && m.stage.may_run();
                 (!waits).then(|| (replica.clone(), p.token, m.stage.may_run()))
             })
             .collect();
         self.mandates.each_awake(|_, mandate| {
-            // Now a debt like any other: it may be taken back when the node returns.
+            // An outgoing copy on this node is now an ordinary owed copy, which may be adopted when the node
+            // returns.
             mandate.change.outgoing =
                 mandate.change.outgoing.take().filter(|outgoing| outgoing.placement.node != node);
         });
@@ -392,8 +397,9 @@ impl Lead {
         }
     }
 
-    /// Once every member has reported to a term, mandates that went back under older ones are history: their copies
-    /// are gone, and late offers name an old term. A history that grows within one term ends by a new term.
+    /// Prunes an oversized history of handed-back mandates. Once every member has reported in this term,
+    /// entries of older terms are obsolete: their copies are gone, and late offers carry an old term. If all
+    /// entries are of this term, a new term is requested.
     pub(super) fn forget_settled_history(&mut self, out: &mut Vec<LeadOutput>) {
         if self.handed_back.len() <= HISTORY_MAX || !self.ready || !self.takeover.all_reported() {
             return;
@@ -405,7 +411,7 @@ impl Lead {
         }
     }
 
-    /// Whether `token`, or a newer mandate of its replica, has gone back to the home.
+    /// Returns `true` if the mandate of `token`, or a newer one for the replica, has been handed back.
     pub(super) fn went_back(&self, replica: &ReplicaId, token: Token) -> bool {
         self.handed_back
             .get(&(replica.clone(), token.epoch.owner))

@@ -1,9 +1,11 @@
-//! The lead: the one member that decides inside its cluster.
+//! The lead: the one member that makes placement decisions inside its cluster.
 //!
-//! Contract for the shell: as with the ledger, feed inputs through [`Lead::handle`], carry out outputs in order, and
-//! have every [`LeadOutput::Journal`] where it outlives this process before any later output leaves: on the disks of a
-//! majority of the voters, see [`super::election::elector`]. Recover with [`Lead::recover`], then
-//! [`LeadInput::TakeOffice`]: a lead that restarts is a new lead, with a new term.
+//! Contract for the shell: as with the ledger, feed inputs through [`Lead::handle`] and carry out the outputs
+//! in order. Recover with [`Lead::recover`], then feed [`LeadInput::TakeOffice`]: a lead that restarts is a
+//! new lead, with a new term.
+//!
+//! The lead's `send` only queues a message. The elector ([`super::election::elector`]) holds back the lead's
+//! outputs until a majority of the voters has stored every [`LeadOutput::Journal`] before them.
 
 mod adoption;
 mod answers;
@@ -65,17 +67,17 @@ use state::HandedBack;
 pub use state::{Mandate, Member, Placed};
 pub use transfer::{TRANSFERS_MAX, Transfer, TransferError};
 
-/// Most mandates of one cluster.
+/// Maximum number of mandates in a cluster.
 pub const MANDATES_MAX: usize = 65_536;
-/// Moves in a second unless configured otherwise. Half of them may come at once: what a node with five hundred replicas has
-/// left behind is placed in one step.
+/// Default limit on moves per second. Half of them may come in a burst, so a lost node's five hundred
+/// replicas are placed in one step.
 pub const MOVES_PER_SECOND: u64 = 1_000;
-/// Mandates that went back, remembered before a new term is taken to forget them.
+/// Number of handed-back mandates above which the history is pruned, if necessary by starting a new term.
 pub const HISTORY_MAX: usize = 16_384;
-/// Most nodes of one cluster.
+/// Maximum number of nodes in a cluster.
 pub const NODES_MAX: usize = 4_096;
 
-/// See the module.
+/// The state machine that places a cluster's replicas on its nodes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Lead {
     config: LeadConfig,
@@ -86,39 +88,40 @@ pub struct Lead {
     takeover: Takeover,
     members: BTreeMap<NodeId, Member>,
     mandates: mandates::Mandates,
-    /// Mandates that went back, so that a late offer or a late copy is recognised.
-    /// By home, so that no other member can speak for it.
+    /// Mandates that were handed back, kept to recognise late offers and late copies. The key includes the
+    /// home, so that another member cannot affect its entries.
     handed_back: BTreeMap<(ReplicaId, MemberId), HandedBack>,
-    /// Copies left behind on lost nodes: to be stopped, or taken back, when the node returns.
+    /// Owed copies: those left on lost nodes or being replaced. Each must still be stopped or adopted again.
     owed: BTreeMap<NodeId, BTreeMap<ReplicaId, Token>>,
-    /// The last term in which each node was waited out. A lead that finds a node silent when it takes office does not
-    /// know what runs there, so this is all it can remember; without it, the next lead would take a dead copy for
-    /// the only one.
+    /// The last term in which each node was waited out. A new lead does not know the copies of a node that is
+    /// silent from the start, so this is all it can record. Without it, the next lead could mistake a dead
+    /// copy for the current one.
     waited_out: BTreeMap<NodeId, Term>,
     brake: Brake,
-    /// Of copies placed anew because their node was lost.
+    /// Rate limit for moving replicas off lost nodes.
     moves: Pace,
     transfers: transfer::Transfers,
     unmet: unmet::Unmet,
     made_room: preempt::MadeRoom,
     foreseen: foreseen::Foreseen,
-    /// Nodes that the brake does not count until they are heard: long gone, or gone by an operator's word.
+    /// Nodes that the brake ignores until they report again: missing for long, or declared gone by an
+    /// operator.
     counted_out: BTreeSet<NodeId>,
     attempts: u64,
-    /// How long the answers to reservations are waited for now.
+    /// The current timeout for reservations.
     patience: Micros,
-    /// Homes, as far as replicas ask for that.
+    /// Contact state for the homes of replicas that have a `lost_after` limit.
     contacts: BTreeMap<MemberId, ClusterContact>,
     next_nonce: u64,
     office_since: BootTime,
-    /// How many things this process has said to homes.
+    /// Sequence number of this process's next report to a home.
     said: u64,
     advice: Advice,
-    /// Whether a message has changed more than how long a lease lasts.
+    /// True if the last input did more than renew a lease, so `reconcile` must run.
     stirred: bool,
-    /// When it last looked at everything.
+    /// The time of the last `reconcile` pass.
     looked_at: BootTime,
-    /// No lease of a member has been waited out before.
+    /// The earliest time at which a member's lease can be waited out.
     loses_at: BootTime,
     longest_lease: marks::LongestLease,
     /// End of the leases that earlier leads may have granted.
@@ -128,7 +131,7 @@ pub struct Lead {
 }
 
 impl Lead {
-    /// Restores a lead from its journal. It is out of office until [`LeadInput::TakeOffice`].
+    /// Restores a lead from its journal. It makes no decisions until [`LeadInput::TakeOffice`].
     #[must_use]
     pub fn recover(config: LeadConfig, records: &[LeadRecord]) -> Self {
         let mut lead = Self {
@@ -175,10 +178,10 @@ impl Lead {
         self.handle_all(now, vec![input], out);
     }
 
-    /// Feeds inputs that have come together, and decides once all have been heard.
+    /// Feeds a batch of inputs, then makes decisions once for all of them.
     pub fn handle_all(&mut self, now: BootTime, inputs: Vec<LeadInput>, out: &mut Vec<LeadOutput>) {
         if now >= self.advice.until {
-            // Whoever gave it has fallen silent.
+            // The forecaster has stopped sending advice.
             self.advice = Advice::default();
         }
         let mut stirred = false;
@@ -186,8 +189,8 @@ impl Lead {
             self.take(now, input, out);
             stirred |= self.stirred;
         }
-        // Most messages only renew a lease: what time alone brings about is looked at by the next tick then, or the cost of
-        // a lead would grow with the square of its cluster.
+        // Most messages only renew a lease. For those, timers are left to the next tick; otherwise the lead's
+        // cost would be quadratic in the cluster's size.
         if stirred && self.may_act(now) {
             self.work(now, out);
         }
@@ -205,9 +208,10 @@ impl Lead {
             LeadInput::OwnLease(until) => self.own_lease = until,
             LeadInput::Advice(advice) => self.advice = advice,
             LeadInput::Message { from, message } => {
-                // The lead's own lease is checked here, after the reply that it acts on has come.
+                // The lead's own lease is checked here, after the message it acts on has arrived.
                 if self.may_act(now) {
-                    // First what time has brought about: a message must not be judged by a node that is lost by now.
+                    // Detect lost nodes first, so that the message is not handled as if they were still
+                    // alive.
                     if now >= self.loses_at {
                         self.wait_out_the_lost(now, out);
                     }
@@ -226,7 +230,7 @@ impl Lead {
         self.in_office && now < self.own_lease
     }
 
-    /// The present term cannot decide any more; whoever grants terms is asked for one above `above`.
+    /// Stops deciding in the current term, and asks the elector for a term greater than `above`.
     fn needs_term(&mut self, above: Term, out: &mut Vec<LeadOutput>) {
         self.in_office = false;
         out.push(LeadOutput::NeedsTerm(above.max(self.term)));
@@ -239,7 +243,7 @@ impl Lead {
         self.term = term;
         out.push(LeadOutput::Journal(LeadRecord::Term(self.term)));
         self.in_office = true;
-        // What an earlier lead was answered is not known here.
+        // Contact with homes does not carry over from an earlier term.
         self.contacts.clear();
         self.office_since = now;
         self.inherited_leases_end = now + self.lease_in_force().wait_out();
@@ -255,7 +259,8 @@ impl Lead {
             member.lease = LeadLease::assumed(now);
             member.reported = None;
             member.next_fence = now;
-            // Lost to an earlier term: this one has to wait it out anew, or hear it, before it may decide.
+            // Even a node lost in an earlier term must report or be waited out again before this lead may
+            // decide.
             member.lost = false;
         }
         self.mandates.wake_those(|_| true);
@@ -263,11 +268,11 @@ impl Lead {
             if let Stage::Reserving(_) = mandate.stage {
                 mandate.stage = Stage::Idle;
             }
-            // Where its copy is will be reported, or it may be where nothing is heard from.
+            // Until a node reports the copy, assume that it may be on an unreachable node.
             mandate.holds.adrift = true;
             mandate.holds.told_held = false;
             if mandate.search.cause.is_new() {
-                // It may have run before: not handed back at the first refusal.
+                // The replica may have run before, so it must not be handed back at the first refusal.
                 mandate.search.cause = Cause::TookOffice;
             }
         });
@@ -335,12 +340,13 @@ impl Lead {
         }
     }
 
-    /// Replicas whose copies were left behind on nodes that are missing, and that wait for these as long as a brake holds.
+    /// Returns the replicas whose copies are on missing nodes. They wait for those nodes while the brake is
+    /// engaged.
     pub fn waiting_for_nodes(&self) -> impl Iterator<Item = &ReplicaId> {
         self.mandates.awake().filter(|(_, m)| m.waits_for_its_node()).map(|(replica, _)| replica)
     }
 
-    /// What time alone brings about.
+    /// Runs timers and does all pending work.
     fn work(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         self.looked_at = now;
         self.tend_jobs(now, out);
@@ -393,34 +399,34 @@ impl Lead {
 
     fn name_of(&self, node: NodeId) -> NodeName {
         self.members.get(&node).map_or_else(
-            // Only members are ever placed on, and members are never forgotten while they hold something.
+            // Copies are placed only on members, and a member is never removed while it holds one.
             unknown_node,
             |member| member.name.clone(),
         )
     }
 
-    /// When it last looked at what time has brought about.
+    /// The time of the last `reconcile` pass.
     pub(crate) fn looked_at(&self) -> BootTime {
         self.looked_at
     }
 
-    /// As [`LeadInput::OwnLease`], without anything happening.
+    /// Like [`LeadInput::OwnLease`], but triggers no work.
     pub(crate) fn set_own_lease(&mut self, until: BootTime) {
         self.own_lease = until;
     }
 
-    /// Decides nothing any more, until it takes office again.
+    /// Stops making decisions until the next term starts.
     pub(crate) fn leave_office(&mut self) {
         self.in_office = false;
     }
 
-    /// The present term.
+    /// The current term.
     #[must_use]
     pub fn term(&self) -> Term {
         self.term
     }
 
-    /// Whether every member has reported or was waited out.
+    /// Returns `true` once every member has reported or was waited out.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.ready
@@ -436,14 +442,15 @@ impl Lead {
         self.mandates.iter()
     }
 
-    /// When [`LeadInput::Tick`] is due next.
+    /// Returns the time at which the next [`LeadInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
         let mut next = now + self.config.resend;
         next = self.next_end().map_or(next, |end| next.min(end));
         for (_, mandate) in self.mandates.awake() {
             let due = match mandate.stage {
-                // Before the takeover is complete nothing is placed, nor what may not run while its home is silent.
+                // No timer is needed for replicas that cannot be placed now, such as during a takeover or
+                // while their home is silent.
                 Stage::Idle if mandate.holds.finished.is_some() => continue,
                 Stage::Idle
                     if !self.ready
@@ -467,7 +474,7 @@ impl Lead {
     }
 }
 
-/// Whether a replica's node lists it, and is not being drained.
+/// Returns `true` if the replica's node lists its copy and is not being drained.
 fn rests_on_its_node(members: &BTreeMap<NodeId, Member>, replica: &ReplicaId, m: &Mandate) -> bool {
     m.stage.placement().is_some_and(|p| {
         let member = members.get(&p.node).filter(|member| !member.is_draining());
@@ -475,7 +482,7 @@ fn rests_on_its_node(members: &BTreeMap<NodeId, Member>, replica: &ReplicaId, m:
     })
 }
 
-/// Whether an output grants a lease and says nothing else.
+/// Returns `true` if `output` is a lease grant that revokes nothing.
 fn is_plain_grant(output: &LeadOutput) -> bool {
     matches!(
         output,

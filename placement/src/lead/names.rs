@@ -1,4 +1,5 @@
-//! Names are identities: two applications of one name are one to their users, whatever their uids and homes.
+//! Name conflicts. To users, two applications of one name are the same application, even if their uids and
+//! homes differ.
 
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
 use codeco_protocol::messages::{AppContext, BidLine, Demand, HELD_HERE, NAME_TAKEN};
@@ -10,7 +11,8 @@ use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
 use crate::rules::Rule;
 
 impl Lead {
-    /// Mandates for the same replica under other uids that exclude it. `once`: it may run once only itself.
+    /// Returns the conflicting mandates: the same replica name under another uid, where either is `fence`.
+    /// `once` is true if `replica` itself is `fence`.
     fn rivals(
         &self,
         replica: &ReplicaId,
@@ -21,15 +23,15 @@ impl Lead {
         self.mandates.namesakes(replica, context).filter(excludes).filter(|_| Rule::NameHasOneCopy.holds())
     }
 
-    /// The answer to a home that asks for a replica whose name is another application's here.
+    /// Returns the reason for refusing a replica whose name belongs to another application in this cluster.
     pub(super) fn name_taken(&self, replica: &ReplicaId, context: &AppContext, once: bool) -> Option<String> {
         let rival = self.rivals(replica, context, once).next()?;
         let (cluster, uid, home) = (&self.config.cluster, rival.context.uid, rival.home.owner);
         Some(format!("{NAME_TAKEN}: cluster {cluster} has it for app {uid} of home {home}"))
     }
 
-    /// Refuses in a bid the replicas whose names are taken, and marks those that are here: a home that has come from a backup
-    /// may not know that.
+    /// Updates a bid: refuses replicas whose names are taken, and marks those that this cluster already
+    /// holds. A home restored from a backup may not know about those.
     pub(super) fn compare_with_mandates(
         &mut self,
         now: BootTime,
@@ -60,13 +62,15 @@ impl Lead {
         lines.extend(held);
     }
 
-    /// A rival has a node. Both have mandates where one was found on a node, or has become `fence` since.
+    /// Returns `true` if a conflicting mandate has a node. Both can exist if one was adopted from a node or
+    /// has since become `fence`.
     pub(super) fn rival_is_placed(&self, replica: &ReplicaId, m: &Mandate) -> bool {
         let once = m.spec.partition == PartitionPolicy::Fence;
         self.rivals(replica, &m.context, once).any(|rival| rival.present().is_some())
     }
 
-    /// A hub speaks for an application from now on, by an operator's word. It is told all mandates: its copy may lag.
+    /// Handles a hub's takeover of an application at an operator's request. The hub is sent all mandates,
+    /// because its backup may lag.
     pub(super) fn handle_take_over(
         &mut self,
         from: MemberId,

@@ -1,4 +1,4 @@
-//! Homes: bids, offers, recalls.
+//! Handling of messages from homes: bid requests, offers and recalls.
 
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::demands::PlaceRules;
@@ -20,11 +20,12 @@ use crate::together::together;
 use crate::usual::Usual;
 use crate::{advice, score};
 
-/// Replicas of a bid are looked at again if each time that all of them are, no more than so many nodes and others of the bid are
-/// gone through: some hundredths of a second. A home does not wait for long.
+/// Work limit for placing a bid's replicas jointly. Further rounds run only if one round visits at most this
+/// many nodes, mandates and other replicas. That takes some hundredths of a second; a home does not wait long
+/// for a bid.
 const TOGETHER_MAX: usize = 50_000;
 
-/// What a home offers.
+/// The fields of a home's offer.
 pub(super) struct Offer {
     pub(super) epoch: Epoch,
     pub(super) mandate: MandateId,
@@ -33,12 +34,12 @@ pub(super) struct Offer {
     pub(super) node_selector: Vec<(String, String)>,
     pub(super) context: AppContext,
     pub(super) rules: PlaceRules,
-    /// What may be done with the copy there is, and which one is meant.
+    /// The home's permission to replace the current copy, and the token of the copy it applies to.
     pub(super) allowed: (Replace, Option<Token>),
 }
 
 impl Offer {
-    /// What is kept of it.
+    /// Converts the offer to its journal record.
     fn into_record(self) -> LeadRecord {
         let Self { epoch, mandate, replica, spec, node_selector, context, rules, .. } = self;
         LeadRecord::Mandated { replica, epoch, mandate, spec, node_selector, context, rules }
@@ -67,7 +68,7 @@ impl Lead {
             return;
         }
         if !self.ready {
-            // Unanswered: until the takeover is complete a copy may run unseen.
+            // Do not answer: until the takeover is complete, a copy may be running unseen.
             return;
         }
         let Offer { epoch, mandate, replica, .. } = &offer;
@@ -81,7 +82,8 @@ impl Lead {
         match self.mandates.get(replica).map(|known| (known.home, known.mandate)) {
             None => self.take_mandate(now, from, offer, out),
             Some(known) if known == (*epoch, *mandate) => self.repeat_mandate(now, offer, out),
-            // A home gives a cluster another mandate only when the last one is back: this cluster's disks have gone back.
+            // A home gives a cluster a new mandate only after the last one was handed back, so this cluster's
+            // disks must have been rolled back.
             Some(known) if known.0 == *epoch && known.1 < *mandate => {
                 self.handle_recall(now, from, known.0, known.1, replica, out);
                 if !self.mandates.contains_key(replica) {
@@ -116,13 +118,13 @@ impl Lead {
         }
     }
 
-    /// The same mandate again: a repeat, or a newer specification.
+    /// Handles an offer for a known mandate: a repeat, or a newer specification.
     fn repeat_mandate(&mut self, now: BootTime, offer: Offer, out: &mut Vec<LeadOutput>) {
         let replica = offer.replica.clone();
         self.wait_out_original_site(now, &replica);
         self.confirm(now, &replica, out);
         let Some(known) = self.mandates.get_mut(&replica) else { return };
-        // A permission for a copy that is gone says nothing about the present one.
+        // A permission for an earlier copy does not apply to the current one.
         let present = known.present().map(|p| p.token);
         let replace = if offer.allowed.1 == present { offer.allowed.0 } else { Replace::Keep };
         let serves =
@@ -132,7 +134,8 @@ impl Lead {
             && known.holds.finished.is_none();
         let waits = (serves || stands_in) && replace == Replace::Keep;
         let changes = offer.spec.generation > known.spec.generation && !waits;
-        // A reservation for an older specification goes first, or it would count against the uplink that this one asks for.
+        // Drop a reservation for the older specification first, or it would count against the uplink
+        // bandwidth requested now.
         if changes && matches!(known.stage, Stage::Reserving(_)) {
             known.stage.close();
         }
@@ -140,14 +143,14 @@ impl Lead {
         let Some(known) = self.mandates.get_mut(&replica) else { return };
         known.talk.newest = known.talk.newest.max(offer.spec.generation);
         known.talk.wanted_at = now;
-        // It keeps the epoch of its tokens, whoever speaks for it by now.
+        // The mandate keeps the epoch of its tokens, even if its home has changed.
         let offer = Offer { epoch: known.epoch, ..offer };
         if changes {
             let kept = known.clone();
             self.note_policy(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
             if let Some(changed) = self.mandates.get_mut(&replica) {
-                // The record has brought the order; everything else goes on.
+                // The record has replaced the whole mandate, so restore the state that is not journalled.
                 (changed.stage, changed.placed, changed.search) = (kept.stage, kept.placed, kept.search);
                 changed.change = Change { replace, ..kept.change };
                 changed.holds = Holds { unleased: changed.holds.unleased, finished: None, ..kept.holds };
@@ -167,7 +170,7 @@ impl Lead {
         self.tell_home(now, &replica, out);
     }
 
-    /// Says to the home where a replica is, of which generation, and how it fares; or that the copy it knows of is gone.
+    /// Reports a replica's node, generation and phase to its home, or that the copy last reported is gone.
     pub(super) fn tell_home(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(replica) else { return };
         if m.recalled {
@@ -182,7 +185,7 @@ impl Lead {
                 run: m.placed.run,
                 leaving: self.leaving_of(now, replica),
             },
-            // Whether it is still there is being asked.
+            // The Commit is being repeated to check that the copy still exists.
             (Stage::Committing(p), Some(told)) if told.token == p.token => told,
             (_, Some(told)) => Told { run: RunPhase::Waiting, leaving: Leaving::No, ..told },
             (_, None) => return,
@@ -208,8 +211,8 @@ impl Lead {
         }
     }
 
-    /// Takes a home's word under a higher epoch for that of the home which has adopted the application, where that may be:
-    /// it is the same mandate, and its owner has asked for it. What runs is left alone.
+    /// Accepts the sender of a higher epoch as the new home, if the application allows adoption and the
+    /// mandate is the same. The running copy is not affected.
     fn rehome(
         &mut self,
         now: BootTime,
@@ -227,7 +230,8 @@ impl Lead {
             self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
             out.push(LeadOutput::Note(LeadNote::Rehomed(replica.clone(), home)));
         } else if !m.recalled {
-            // Given by the home before, after the last that its successor knows of. The successor's goes.
+            // The two homes disagree: the previous home gave this mandate after the last one that the new
+            // home knows. Recall it in favour of the new home's.
             self.record(LeadRecord::Recalled { replica: replica.clone() }, out);
             self.close_if_unwanted(now, replica, out);
         }
@@ -248,7 +252,7 @@ impl Lead {
         self.rehome(now, replica, epoch, mandate, out);
         let returned = self.handed_back_message(replica.clone(), epoch, mandate, None);
         match self.mandates.get_mut(replica) {
-            // The home that spoke for it before: it has to hear of the one that does now, and gives up.
+            // Ignore a recall by the previous home. It will give up once it learns of the new home.
             Some(known) if known.home > epoch && known.mandate >= mandate && known.home.owner != from => {}
             Some(known) if (known.home, known.mandate) == (epoch, mandate) => {
                 if !known.recalled {
@@ -256,7 +260,7 @@ impl Lead {
                 }
                 self.close_if_unwanted(now, replica, out);
             }
-            // A newer mandate is held: the one recalled is long gone.
+            // A newer mandate is held, so the recalled one ended long ago.
             Some(known) if (known.home, known.mandate) > (epoch, mandate) => self.send(from, returned, out),
             Some(_) => {}
             None => {
@@ -265,7 +269,8 @@ impl Lead {
                     .get(&(replica.clone(), epoch.owner))
                     .is_some_and(|back| (back.epoch, back.mandate) >= (epoch, mandate));
                 if !known {
-                    // Never seen here: from now on a late offer of it is refused, and a late copy stopped.
+                    // The mandate is unknown here. Record it, so that a late offer is refused and a late copy
+                    // is stopped.
                     self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
                 }
                 self.send(from, returned, out);
@@ -273,8 +278,8 @@ impl Lead {
         }
     }
 
-    /// Stops the copies of a mandate that was recalled, and hands it back once none runs; abandons a reservation for an
-    /// older specification.
+    /// Stops the copies of a recalled mandate, and hands it back once none runs. Also abandons a reservation
+    /// for an outdated specification.
     pub(super) fn close_if_unwanted(
         &mut self,
         now: BootTime,
@@ -292,7 +297,7 @@ impl Lead {
         if !m.stage.may_run()
             && let Some(outgoing) = m.change.outgoing.take()
         {
-            // It was to serve until its successor was ready; now it only has to end.
+            // The outgoing copy was to serve until its successor was ready; now it just has to stop.
             m.stage.close();
             m.stage.adopt(outgoing.placement);
         }
@@ -303,7 +308,8 @@ impl Lead {
         }
     }
 
-    /// Gives a mandate back to its home: no copy of it runs in this cluster and none ever will.
+    /// Hands a mandate back to its home, which guarantees that no copy of it runs in this cluster or ever
+    /// will.
     pub(super) fn hand_back(
         &mut self,
         replica: &ReplicaId,
@@ -315,7 +321,8 @@ impl Lead {
         let (given, epoch, mandate, home) = (m.epoch, m.home, m.mandate, m.home.owner);
         self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch: given, mandate }, out);
         if given != epoch {
-            // So that a late copy is recognised by its token, and a late offer by its home.
+            // Record both epochs: a late copy carries the original one in its token, and a late offer carries
+            // the new home's.
             self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
         }
         let replica = replica.clone();
@@ -324,7 +331,8 @@ impl Lead {
         self.send(home, self.handed_back_message(replica, epoch, mandate, declined), out);
     }
 
-    /// Answers what a whole application would cost here, placing its replicas on a scratch view.
+    /// Answers a bid request with the cost of a whole application in this cluster, by placing its replicas
+    /// tentatively.
     pub(super) fn handle_bid_request(
         &mut self,
         now: BootTime,
@@ -338,7 +346,7 @@ impl Lead {
             return;
         }
         let refused = self.kept(now).from(context.demands.priority).collect();
-        // What runs here counts where it is.
+        // Replicas that already have a mandate here are counted on their current nodes.
         let new: Vec<bool> = demands.iter().map(|of| !self.mandates.contains_key(&of.replica)).collect();
         let asked = demands.iter().zip(&new).filter(|(_, is_new)| **is_new);
         let usual = self.usual(asked.map(|(demand, _)| (&demand.replica, context, &demand.resources)));
@@ -388,12 +396,13 @@ impl Lead {
         self.send(from, ControlMessage::Bid { request, term: self.term, cluster, lines }, out);
     }
 
-    /// The best node for a replica, what is said of it, and whether none has enough.
+    /// Returns the best node for a replica, its line in the bid, and `true` if it fits nowhere and some node
+    /// lacks resources.
     fn bid(&self, now: BootTime, wanted: &Wanted<'_>, usual: &Usual) -> (Option<NodeId>, BidLine, bool) {
         let sites = self.sites(now, wanted);
         let ranking =
             score::rank_nodes(&sites, wanted.resources, wanted.selector, weighing(wanted.context), usual);
-        // Other clusters bid without advice, or with another model's.
+        // Leave out the advice part: other clusters bid without advice, or with another model's.
         let best = ranking.best().map(|best| (best.id, advice::without(best)));
         let facts = best.and_then(|(id, _)| self.members.get(&id)?.facts.as_ref());
         let mut line = BidLine {
@@ -417,7 +426,8 @@ impl Lead {
         (None, line, is_short)
     }
 
-    /// Whether a copy that may run without lease keeps a mandate from going back: it may still come back.
+    /// Returns `true` if an owed `autonomous` copy may still be running, which prevents handing the mandate
+    /// back.
     pub(super) fn leaves_autonomous_copies(&self, replica: &ReplicaId) -> bool {
         self.mandates.get(replica).is_some_and(|m| m.spec.partition == PartitionPolicy::Autonomous)
             && self.owed.iter().any(|(node, list)| {

@@ -1,4 +1,4 @@
-//! Attempts: choosing a node, reserving, committing, and what their ends mean.
+//! Placement attempts: choosing a node, reserving, committing, and handling the end of an attempt.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -27,16 +27,17 @@ use crate::usual::Usual;
 
 /// Time before a replica that fits nowhere is tried again.
 pub(super) const RETRY: Micros = Micros::from_secs(1);
-/// Longest such time for one that nodes have promised and then rejected: each try costs a pod.
+/// Maximum number of times the retry delay doubles for a replica that nodes commit and then reject. Each try
+/// costs a pod.
 const REJECTED_RETRY_DOUBLINGS_MAX: u32 = 4;
 
-/// How the parts of a node's score weigh for an application.
+/// Returns the score weights for an application.
 pub(super) fn weighing(context: &AppContext) -> Weighing {
     Weighing { profile: context.profile, apart: context.demands.apart != Apart::Profile }
 }
 
 impl Mandate {
-    /// As a replica that looks for a node.
+    /// Returns the request for a node for this mandate's replica.
     pub(super) fn wanted<'a>(&'a self, replica: &'a ReplicaId, refused: &'a BTreeSet<NodeId>) -> Wanted<'a> {
         let (rules, selector, resources) = (&self.rules, &self.node_selector, &self.spec.resources);
         Wanted {
@@ -52,8 +53,8 @@ impl Lead {
     /// Opens an attempt for every mandate that has none and is due.
     pub(super) fn place_all(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let idle = self.mandates.awake().filter(|(_, m)| m.stage == Stage::Idle);
-        // Where there is not room for all, those of a higher class come first; those that labels bind to nodes before
-        // those that may follow them.
+        // Higher classes go first, in case there is not room for all. Within a class, replicas with a node
+        // selector go before the replicas that may follow them.
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
             .filter(|(_, m)| m.search.next_try.max(m.holds.twin_until) <= now)
             .filter(|(_, m)| m.recalled || self.standing(now, m) == Standing::Allowed)
@@ -78,7 +79,8 @@ impl Lead {
             if !self.waits_for_its_turn(now, &replica) {
                 rooms = rooms.or_else(|| many.then(|| self.rooms()));
                 if self.place(now, &replica, (&usual, &kept), rooms.as_mut(), out).is_none() {
-                    // It fits nowhere. Were this its turn, it could have that of all others each time it tries again.
+                    // The replica fits nowhere, so refund its move. Otherwise its retries could use up the
+                    // rate limit of all others.
                     self.moves = moves;
                     rooms = None;
                 }
@@ -87,7 +89,7 @@ impl Lead {
         debug_assert!(rooms.is_none_or(|rooms| rooms == self.rooms()), "nothing else has changed");
     }
 
-    /// Whether as many copies as may be are being moved away from lost nodes already.
+    /// Returns `true`, and delays the replica, if the rate limit for moves off lost nodes is reached.
     fn waits_for_its_turn(&mut self, now: BootTime, replica: &ReplicaId) -> bool {
         let per_second = self.config.moves_per_second;
         let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.adrift) else { return false };
@@ -98,7 +100,8 @@ impl Lead {
         waits
     }
 
-    /// Nothing if it is given no node. Else `rooms`, if known, are what is free beside it.
+    /// Chooses a node and sends it a reservation. Returns `None` if no node is chosen. Otherwise the
+    /// replica's resources are subtracted from `rooms`, if given.
     fn place(
         &mut self,
         now: BootTime,
@@ -116,7 +119,7 @@ impl Lead {
         let sites = self.sites(now, &Wanted { rooms: rooms.as_deref(), ..m.wanted(replica, &refused) });
         let weighing = weighing(&m.context);
         let ranking = score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing, usual);
-        // What was planned looked at all replicas together: the best node for this one alone may be another.
+        // A plan considers all replicas together, so its node overrides the best node for this replica alone.
         let can_have = |node| ranking.candidates.iter().find(|c| c.id == node && c.obstacle.is_none());
         let chosen = match m.planned_for() {
             Some(node) => can_have(node),
@@ -142,7 +145,7 @@ impl Lead {
         let token =
             Token { epoch: m.epoch, mandate: m.mandate, term: self.term, attempt: Attempt(self.attempts) };
         out.push(LeadOutput::Decided(Box::new(self.decision(replica, ranking, Some(name), Some(token)))));
-        // A link whose capacity an operator has lowered is overbooked already.
+        // A link may already be overbooked, if an operator has lowered its capacity.
         let overbooked = if cfg!(debug_assertions) { self.overbooked_links().len() } else { 0 };
         let m = self.mandates.get_mut(replica)?;
         m.stage.reserve(Placement { token, node, incarnation });
@@ -158,7 +161,8 @@ impl Lead {
             replica: replica.clone(),
             token,
             resources: m.spec.resources.clone(),
-            // Longer than the answer is waited for: what that brings about must come in time, too.
+            // Longer than the reservation timeout, because the Commit that follows the answer must arrive in
+            // time too.
             ttl: Micros(self.patience.0 * 2).min(self.config.lease.duration),
         };
         self.send(node, order, out);
@@ -190,13 +194,13 @@ impl Lead {
         }
     }
 
-    /// The nodes as candidates for a replica, with fresh views less what was promised since.
+    /// Returns all nodes as candidates for a replica, from their last reports minus reservations made since.
     pub(super) fn sites(&self, now: BootTime, wanted: &Wanted<'_>) -> Vec<Site> {
         let placed = self.occupants(wanted);
         self.members.iter().map(|(node, member)| self.site_of(now, wanted, &placed, *node, member)).collect()
     }
 
-    /// The same for a single node, if it is known.
+    /// Returns one node as a candidate, if it is a member.
     pub(super) fn site(&self, now: BootTime, wanted: &Wanted<'_>, node: NodeId) -> Option<Site> {
         let member = self.members.get(&node)?;
         Some(self.site_of(now, wanted, &self.occupants(wanted), node, member))
@@ -219,13 +223,13 @@ impl Lead {
             .or_else(|| (placed.replaced == Some(node)).then_some(Obstacle::Replaced))
             .or_else(|| no_pod_left(&free))
             .or_else(|| self.demand_obstacle(wanted, node, member, placed));
-        // Nobody asks more of a node that is out.
+        // Skip the remaining data for a node that is already filtered out.
         let facts = member.facts.as_ref().filter(|_| barred.is_none());
         let ends = placed.ends.iter().filter(|_| barred.is_none());
         Site {
             name: member.name.to_string(),
             id: node,
-            // Of anything else a score does not count how much there is.
+            // The score uses only the CPU and memory capacity.
             capacity: facts.map(|f| Resources::new(f.capacity.cpu, f.capacity.memory)).unwrap_or_default(),
             labels: facts.map(|f| labels_asked_for(wanted, f)).unwrap_or_default(),
             power: facts.and_then(|f| f.power),
@@ -260,8 +264,8 @@ impl Lead {
         refused.contains(&node).then_some(Obstacle::Refused)
     }
 
-    /// What is free on a node: its own word, less promises it did not yet know of when it spoke. `placed` are in the order of
-    /// replicas, those of a bid last.
+    /// Returns the free resources of a node: its last report minus reservations made since. `placed` must be
+    /// in replica order, with the tentative copies of a bid last.
     pub(super) fn free_of<'a>(
         &self,
         member: &Member,
@@ -270,7 +274,7 @@ impl Lead {
         let Some(facts) = &member.facts else { return Resources::default() };
         let mut free = member.refused_with.clone().unwrap_or_else(|| facts.free.clone());
         let mut told = member.held.iter().peekable();
-        // What an outgoing copy takes is its node's word already.
+        // The node's report already accounts for outgoing copies.
         for other in placed.filter(|other| !other.outgoing) {
             while told.next_if(|(replica, _)| *replica < other.replica).is_some() {}
             let same = |(replica, held): &&(&ReplicaId, &HeldBrief)| {
@@ -293,7 +297,7 @@ impl Lead {
     ) {
         let resend = self.config.resend;
         if self.mandates.get(replica).is_some_and(|m| self.standing(now, m) != Standing::Allowed) {
-            // Nothing is promised that may not run; the reservation ends by itself.
+            // Do not commit a replica that may not run. The reservation expires by itself.
             return;
         }
         let Some(m) = self.mandates.get_mut(replica) else { return };
@@ -399,14 +403,14 @@ impl Lead {
         };
         self.attempt_ended(now, replica, token, cause, out);
         if let Some(m) = self.mandates.get_mut(replica).filter(|_| rejected) {
-            // The first time at once: one node says nothing of the next.
+            // The first retry is immediate, since a rejection by one node says nothing about the next.
             let doublings = m.search.rejections.min(REJECTED_RETRY_DOUBLINGS_MAX);
             m.search.next_try = now + Micros(((1 << doublings) - 1) * RETRY.0);
             m.search.rejections += 1;
         }
     }
 
-    /// `token` is surely not running and never will.
+    /// Handles proof that `token` is not running and never will.
     pub(super) fn attempt_ended(
         &mut self,
         now: BootTime,
@@ -421,7 +425,8 @@ impl Lead {
         }
     }
 
-    /// A replica has no open attempt any more: hand it back if that is wanted, or place it again at once.
+    /// Continues after a replica's attempt has ended: hands the mandate back if it was recalled, or places
+    /// the replica again at once.
     pub(super) fn after_end(
         &mut self,
         now: BootTime,
@@ -474,14 +479,14 @@ impl Lead {
         }
     }
 
-    /// Whether a replica needs a lease to run.
+    /// Returns `true` if the replica needs a lease to run.
     #[must_use]
     pub fn is_fenced(&self, replica: &ReplicaId) -> bool {
         self.mandates.get(replica).is_some_and(|m| m.spec.partition == PartitionPolicy::Fence)
     }
 }
 
-/// Whether a node that counts its replicas has as many as it takes.
+/// Returns a filter reason if the node has a pod limit and has reached it.
 fn no_pod_left(free: &Resources) -> Option<Obstacle> {
     let left = *free.extended.get(PODS)?;
     let short = || Shortage { resource: PODS.to_owned(), wanted: 1, free: left };

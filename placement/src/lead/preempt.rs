@@ -1,8 +1,10 @@
-//! Preemption: where a replica fits nowhere, and no moves can make room for it, copies of lower classes give way.
+//! Preemption: if a replica fits nowhere and no moves can make room, copies of lower classes are stopped or
+//! moved.
 //!
-//! As few as will do, and of the lowest classes, all on one node where nothing else stands against the replica. Their homes say
-//! when each may stop, as for those of a drained node: no service has fewer copies than its budget allows, and whoever fits
-//! elsewhere goes there. Nothing of this is written down: a home that still finds no place asks again.
+//! The victims are as few as possible, of the lowest classes, and all on one node that otherwise suits the
+//! replica. As in a drain, their homes decide when each may stop, so no service falls below its budget, and
+//! victims that fit elsewhere move there. Preemptions are not journalled: a home that still finds no place
+//! asks again.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,52 +22,54 @@ use super::{Cause, Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
 use crate::attempt::Stage;
 use crate::score::{self, Site};
 
-/// How long a copy is to give way. By then whoever wanted its room has it, has found another place, or asks again.
+/// The time a copy stays marked for preemption. By then the preempting replica has the room, has found
+/// another place, or is requested again.
 const GIVES_WAY: Micros = Micros::from_secs(20);
-/// How long the room of a replica that has given way is kept for whom it is meant: that one's home asks once in a second.
+/// The time that freed room stays reserved for the preempting replica, whose home asks once per second.
 const LETS_PASS: Micros = Micros::from_secs(3);
-/// Most replicas that others give way to at the same time.
+/// Maximum number of replicas that preempt others at the same time.
 const AT_ONCE: usize = 8;
 
-/// A copy that is to give way.
+/// A copy chosen for preemption.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preemption {
     /// The replica.
     pub replica: ReplicaId,
     /// Its copy.
     pub token: Token,
-    /// Who needs its room, for people,
+    /// The name of the replica that needs the room, for display.
     pub in_favour_of: String,
-    /// and of what class that is.
+    /// The class of the replica that needs the room.
     pub class: Priority,
 }
 
-/// What gives way on a node: its highest class, how many copies, and their processor.
+/// The cost of preempting on a node: the victims' highest class, their number, and their total CPU.
 type Harm = (Option<Priority>, usize, MilliCpu);
 type Copy<'a> = (&'a ReplicaId, &'a Mandate, Token);
 
-/// Nodes where room was made: for whom of which class at least, and until when it is kept.
+/// Nodes on which room was freed, each with the lowest class that may use it and the end of that restriction.
 pub(super) type MadeRoom = BTreeMap<NodeId, (Priority, BootTime)>;
 
-/// Nodes whose room is meant for somebody, and for which class.
+/// Nodes whose room is set aside for a preempting replica, each with that replica's class.
 pub(super) struct Kept(BTreeMap<NodeId, Priority>);
 
 impl Kept {
-    /// Those that a replica of `class` shall leave to others.
+    /// Returns the nodes that are set aside for a class above `class`.
     pub(super) fn from(&self, class: Priority) -> impl Iterator<Item = NodeId> {
         self.0.iter().filter(move |(_, meant_for)| **meant_for > class).map(|(node, _)| *node)
     }
 }
 
 impl Lead {
-    /// Who should give way to those of `waiting` that fit nowhere, the highest classes first.
+    /// Chooses the copies to preempt for the `waiting` replicas that fit nowhere, serving the highest classes
+    /// first.
     #[must_use]
     pub fn preemptions(&self, now: BootTime, waiting: &[ReplicaId]) -> Vec<Preemption> {
         let mut wishes: Vec<&Wish> =
             waiting.iter().filter_map(|replica| self.unmet.pressing(now, replica)).collect();
         wishes.sort_by_key(|wish| Reverse(wish.context.demands.priority));
         wishes.truncate(AT_ONCE);
-        // What gives way somewhere is meant for one of them.
+        // A node that is already being vacated is meant for one of these replicas.
         let mut taken: BTreeSet<NodeId> = self.nodes_vacated(now).collect();
         let mut all = Vec::new();
         for wish in wishes {
@@ -83,7 +87,7 @@ impl Lead {
         all
     }
 
-    /// Has copies give way. Those that have changed since are left alone.
+    /// Marks copies for preemption. Copies that have changed since they were chosen are skipped.
     pub fn preempt(&mut self, now: BootTime, copies: &[Preemption], out: &mut Vec<LeadOutput>) {
         if !(self.may_act(now) && self.ready) {
             return;
@@ -93,7 +97,7 @@ impl Lead {
             let Some(p) = m.stage.placement().filter(|p| p.token == *token && m.may_give_way()) else {
                 continue;
             };
-            // What its home has allowed before was for something else.
+            // Any earlier permission from the home was for another purpose.
             (m.change.gives_way, m.change.makes_room_for, m.change.replace) =
                 (Some(now + GIVES_WAY), *class, Replace::Keep);
             let node = self.name_of(p.node);
@@ -101,8 +105,8 @@ impl Lead {
         }
     }
 
-    /// Whose room nobody has taken in time stays. What room was made is kept at least until all have left that are to leave the
-    /// same node.
+    /// Cancels preemptions that have timed out. Freed room stays set aside at least until all victims on that
+    /// node have left.
     pub(super) fn keep_the_unneeded(&mut self, now: BootTime) {
         let is_over = |m: &Mandate| m.change.gives_way.is_some_and(|until| now >= until);
         self.mandates.each_awake(|_, m| {
@@ -120,14 +124,15 @@ impl Lead {
         });
     }
 
-    /// A copy has left a node for somebody of `class`.
+    /// Records that a copy has left `node` to make room for a replica of `class`.
     pub(super) fn has_made_room(&mut self, now: BootTime, node: NodeId, class: Priority) {
         let until = now + self.config.lets_pass();
         let kept = self.made_room.entry(node).or_insert((class, until));
         *kept = (kept.0.max(class), until);
     }
 
-    /// Whether all that are to give way on a node may stop: fewer would stop for nothing. Who moves elsewhere may have to stay.
+    /// Returns `true` if all victims on `node` may stop, since stopping only some would be useless. A victim
+    /// that is still moving elsewhere may have to stay.
     pub(super) fn all_may_give_way(&self, now: BootTime, node: NodeId) -> bool {
         let awake = || self.mandates.awake().map(|(_, m)| m);
         let there = |m: &&Mandate| {
@@ -139,12 +144,12 @@ impl Lead {
         awake().filter(there).all(may) && !awake().any(moves)
     }
 
-    /// Nodes that somebody is to leave for somebody else.
+    /// Returns the nodes that preempted copies are to leave.
     fn nodes_vacated(&self, now: BootTime) -> impl Iterator<Item = NodeId> {
         self.mandates.awake().filter_map(move |(_, m)| m.vacates(now))
     }
 
-    /// Nodes where somebody makes room for somebody else, or has made it.
+    /// Returns the nodes on which preemption is freeing room or has freed it.
     pub(super) fn kept(&self, now: BootTime) -> Kept {
         let made = self.made_room.iter().filter(|(_, (_, until))| now < *until);
         let mut kept: BTreeMap<NodeId, Priority> = made.map(|(node, (class, _))| (*node, *class)).collect();
@@ -157,7 +162,7 @@ impl Lead {
         Kept(kept)
     }
 
-    /// The node where the least would have to give way, and who.
+    /// Returns the node with the lowest preemption cost, and the victims on it.
     fn least_harm(
         &self,
         now: BootTime,
@@ -182,7 +187,8 @@ impl Lead {
         Some((node, copies))
     }
 
-    /// Copies of classes below `class` that may give way, on each node: the lowest classes first, and the largest of each.
+    /// Returns the preemptible copies below `class` on each node: lowest class first, and largest first
+    /// within a class.
     fn below(&self, class: Priority) -> BTreeMap<NodeId, Vec<Copy<'_>>> {
         let mut all: BTreeMap<NodeId, Vec<Copy<'_>>> = BTreeMap::new();
         for (replica, m) in self.mandates.iter().filter(|(_, m)| m.class() < class && m.may_give_way()) {
@@ -197,7 +203,8 @@ impl Lead {
 }
 
 impl LeadConfig {
-    /// See [`LETS_PASS`]; and a node says what is free with its requests for a lease, three times in each.
+    /// Returns [`LETS_PASS`] plus a third of a lease, the interval at which a node reports its free
+    /// resources.
     pub(super) fn lets_pass(&self) -> Micros {
         LETS_PASS + Micros(self.lease.duration.0 / 3)
     }
@@ -212,25 +219,27 @@ impl Mandate {
         matches!(self.stage, Stage::Held(_))
             && self.change.outgoing.is_none()
             && self.change.gives_way.is_none()
-            // What has finished would be done again.
+            // A finished job would run again.
             && self.placed.run != RunPhase::Finished
             && !(self.recalled || self.holds.suspended)
     }
 
-    /// The node that it is to leave for somebody else.
+    /// Returns the node that this replica must leave because it is preempted.
     fn vacates(&self, now: BootTime) -> Option<NodeId> {
         let moves = self.change.outgoing.as_ref().filter(|of| of.gives_way.is_some_and(|until| now < until));
         let here = || self.stage.placement().filter(|_| self.change.gives_way.is_some());
         moves.map(|of| of.placement).or_else(here).map(|p| p.node)
     }
 
-    /// Whether `token` is a copy that was to give way, and has served until another one did elsewhere.
+    /// Returns `true` if `token` is a preempted copy that kept serving until its replacement was ready
+    /// elsewhere.
     pub(super) fn has_moved_away(&self, token: Token) -> bool {
         self.change.outgoing.as_ref().is_some_and(|of| of.placement.token == token && of.gives_way.is_some())
     }
 
-    /// The nodes that it shall not get: they have refused it, or are meant for others. Its own room is its own, unless it was to
-    /// give way: one that is stopped for an update comes back.
+    /// Returns the nodes that this replica must avoid: those that refused it, and those set aside for higher
+    /// classes. Unless it was preempted, it may return to its last node, for example after being stopped for
+    /// an update.
     pub(super) fn avoids(&self, kept: &Kept) -> BTreeSet<NodeId> {
         let own = self.search.last.map(|p| p.node).filter(|_| self.search.cause != Cause::GaveWay);
         let of_others = kept.from(self.class()).filter(|node| Some(*node) != own);
@@ -238,8 +247,9 @@ impl Mandate {
     }
 }
 
-/// The first of `there` that leave enough room together, without those that are not needed for it after all; and what is free
-/// then. One of each service: most homes spare no more at a time.
+/// Picks victims from `there`, in order, until `wanted` fits, then drops those that turn out to be
+/// unnecessary. Returns them and the resulting free resources. At most one copy per service is picked, since
+/// most homes allow no more to stop at a time.
 fn fewest<'a>(
     there: &[Copy<'a>],
     free: &Resources,

@@ -1,4 +1,4 @@
-//! What a lead writes down before it acts.
+//! The records that a lead journals before it acts, and their replay.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::checkpoint::Reference;
@@ -12,7 +12,8 @@ use codeco_protocol::workload::WorkloadSpec;
 use super::handover::Left;
 use super::{HandedBack, Lead, LeadOutput, Mandate, Member};
 
-/// One record of a lead's journal. Variants are append-only, and older voters must read all: see `marks.rs`.
+/// One record of a lead's journal. Variants are append-only, and older voters must be able to decode all of
+/// them: see `markers.rs`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum LeadRecord {
     /// A term begins.
@@ -24,7 +25,7 @@ pub enum LeadRecord {
         /// Its name.
         name: NodeName,
     },
-    /// A mandate was taken, or its specification has changed.
+    /// A mandate was accepted, or its specification has changed.
     Mandated {
         /// The replica.
         replica: ReplicaId,
@@ -32,21 +33,21 @@ pub enum LeadRecord {
         epoch: Epoch,
         /// The mandate.
         mandate: MandateId,
-        /// What to run.
+        /// The workload to run.
         spec: WorkloadSpec,
         /// Labels its node must have.
         node_selector: Vec<(String, String)>,
         /// The application.
         context: AppContext,
-        /// Further rules for its place.
+        /// Further placement rules.
         rules: PlaceRules,
     },
-    /// The home wants a mandate back.
+    /// The home has recalled a mandate.
     Recalled {
         /// The replica.
         replica: ReplicaId,
     },
-    /// A mandate goes back.
+    /// A mandate is handed back to its home.
     HandedBack {
         /// The replica.
         replica: ReplicaId,
@@ -55,7 +56,7 @@ pub enum LeadRecord {
         /// The mandate.
         mandate: MandateId,
     },
-    /// A copy was left behind on a lost node.
+    /// A copy was left on a lost node or is being replaced. The lead must still stop it or adopt it again.
     Owed {
         /// The node.
         node: NodeId,
@@ -64,65 +65,66 @@ pub enum LeadRecord {
         /// The copy's token.
         token: Token,
     },
-    /// That copy is gone, or was taken back.
+    /// An owed copy has ended or was adopted again.
     Settled {
         /// The node.
         node: NodeId,
         /// The replica.
         replica: ReplicaId,
     },
-    /// Mandates that went back under older terms are forgotten: every member has reported since.
+    /// Mandates handed back in older terms are dropped from the history, because every member has reported
+    /// since.
     HistoryForgotten,
-    /// A node was waited out: what needs a lease and was placed there under an older term never runs again.
+    /// A node was waited out: `fence` copies placed there in an older term never run again.
     WaitedOut {
         /// The node.
         node: NodeId,
         /// The term in which it was waited out.
         term: Term,
     },
-    /// An operator has removed a node for good: nothing of it runs any more.
+    /// An operator has removed a node permanently. None of its copies runs any more.
     Forgotten {
         /// The node.
         node: NodeId,
     },
-    /// What the home says of a mandate beside its specification has changed.
+    /// A mandate's context or rules have changed, but not its specification.
     Amended {
         /// The replica.
         replica: ReplicaId,
         /// The application.
         context: AppContext,
-        /// Further rules for its place, with what was granted of the uplink.
+        /// Further placement rules, with the uplink bandwidth that was granted.
         rules: PlaceRules,
     },
-    /// Whether the brake leaves a node out of its count, until it is heard.
+    /// A node is excluded from the brake's count until it reports again, or is included again.
     CountedOut {
         /// The node.
         node: NodeId,
-        /// Whether it does.
+        /// True if the node is excluded.
         out: bool,
     },
     /// Another home has adopted the application of a mandate.
     Rehomed {
         /// The replica.
         replica: ReplicaId,
-        /// Its right.
+        /// The epoch of the new home.
         home: Epoch,
     },
-    /// What a copy has left for the next one.
+    /// A copy has left a checkpoint for the next copy.
     Left {
         /// The replica.
         replica: ReplicaId,
         /// Its home.
         home: MemberId,
-        /// What was left.
+        /// The checkpoint reference.
         reference: Reference,
-        /// The copy that is told of it, once there is one: another one after it cannot know whether that is all.
+        /// The first copy that was given the checkpoint, if any. For later copies it is not fresh.
         next: Option<Token>,
     },
 }
 
 impl Lead {
-    /// Takes over a record of the lead in office, so that this member can go on in its place.
+    /// Applies a record replicated from the current lead, so that this member can succeed it.
     pub fn learn(&mut self, record: &LeadRecord) {
         self.replay(record);
     }
@@ -135,7 +137,7 @@ impl Lead {
             LeadRecord::Term(term) => self.term = self.term.max(*term),
             LeadRecord::Enrolled { node, name } => {
                 if self.members.insert(*node, Member::new(name.clone(), BootTime(0))).is_some() {
-                    // What it holds is not known any more.
+                    // The node's list of copies was reset, so all mandates must be rechecked.
                     self.mandates.wake_those(|_| true);
                 }
             }
@@ -148,7 +150,7 @@ impl Lead {
                     context.clone(),
                     rules.clone(),
                 );
-                // A newer specification of a mandate that is wanted back, heard late, does not undo the recall.
+                // A newer specification that arrives after a recall does not undo the recall.
                 fresh.recalled = self.mandates.get(replica).is_some_and(|known| {
                     known.recalled && (known.epoch, known.mandate) == (*epoch, *mandate)
                 });
@@ -160,7 +162,7 @@ impl Lead {
                         known.holds.finished.filter(|_| known.spec.generation == spec.generation);
                     (fresh.holds.unconfirmed, fresh.holds.unleased) =
                         (known.holds.unconfirmed, known.holds.unleased);
-                    // What its home learns later was left before the copies there were since.
+                    // A checkpoint that the home supplies later predates the copies that have run here since.
                     let told = fresh.left.take().map(Left::outlived);
                     fresh.left = known.left.clone().or(told);
                 }
@@ -241,29 +243,30 @@ impl Lead {
         }
     }
 
-    /// A copy that was left behind is accounted for: if it was the last one, its replica need not wait for its node.
+    /// Stops a replica from waiting for its lost node, once its last owed copy is settled.
     fn waits_no_more(&mut self, replica: &ReplicaId) {
         if !self.owed.values().any(|list| list.contains_key(replica))
             && let Some(mandate) = self.mandates.get_mut(replica)
-            // A debt from a predecessor may be older than a copy on a node that has yet to report.
+            // An owed copy inherited from a previous lead may be older than a copy on a node that has not
+            // reported yet.
             && (mandate.search.last.is_some() || self.takeover.all_reported())
         {
             mandate.holds.adrift = false;
         }
     }
 
-    /// Applies a record and has it written.
+    /// Applies a record and emits it for the journal.
     pub(super) fn record(&mut self, record: LeadRecord, out: &mut Vec<LeadOutput>) {
         self.replay(&record);
         out.push(LeadOutput::Journal(record));
     }
 
-    /// The records that stand for the present state: a compacted journal.
+    /// Returns the current state as a compacted journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<LeadRecord> {
         let mut records = Vec::new();
-        // History before mandates: replaying a mandate that went back would remove a newer one. By term, because a
-        // mandate that went back is remembered under the term that replay has come to.
+        // History comes before mandates, because replaying a `HandedBack` would remove a newer mandate. It is
+        // sorted by term, because replay files each entry under the latest `Term` record before it.
         let mut history: Vec<_> = self.handed_back.iter().collect();
         history.sort_by_key(|(of, back)| (back.term, *of));
         let mut term = Term::default();

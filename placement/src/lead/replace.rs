@@ -1,9 +1,10 @@
-//! Replacing a copy that is older than its specification, or whose node is being drained.
+//! Replacement of a copy whose specification is outdated or whose node is being drained.
 //!
-//! A copy that serves and needs no lease is replaced by overlap: it is left running as a debt of its node, another one
-//! is placed elsewhere, and the old one is closed once the new one is ready. One that needs a lease must stop first,
-//! because two must never run; so must one where no other node has room. A stop first costs availability, and only the
-//! home knows all copies of a service, so it is done only while the home allows it ([`Replace::StopFirst`]).
+//! A serving copy that needs no lease is replaced by overlap: it keeps running as an owed copy, a new copy is
+//! placed elsewhere, and the old one is closed once the new one is ready. A `fence` copy must stop first,
+//! because two must never run. So must a copy for which no other node has room. Stopping first costs
+//! availability, and only the home knows all copies of a service, so it needs the home's permission
+//! ([`Replace::StopFirst`]).
 
 use std::collections::BTreeSet;
 
@@ -21,34 +22,36 @@ use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::attempt::{Placement, Stage};
 use crate::score;
 
-/// Most copies of one service that a lead moves by overlap at the same time because their nodes are being drained.
+/// Maximum number of copies of one service that are moved off draining nodes by overlap at the same time.
 const MOVES_PER_SERVICE_MAX: usize = 1;
-/// How long a copy that served is taken to do so, while its agent, started again, has yet to hear of its runtime.
+/// The time a ready copy is still assumed to be ready while its restarted agent waits for the runtime's
+/// status.
 const DOUBT: Micros = Micros::from_secs(5);
 
-/// A copy that serves until the one that replaces it is ready.
+/// A copy that keeps serving until its replacement is ready.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Outgoing {
     pub(super) placement: Placement,
     /// Generation it runs.
     pub(super) generation: u64,
-    /// What it takes.
+    /// Its resource requests.
     resources: Resources,
     /// The channels it was placed with.
     channels: Vec<ChannelSpec>,
-    /// When its node is told (again) to close it.
+    /// The time at which Close is next sent to its node.
     next_close: BootTime,
-    /// Since when another one is to replace it.
+    /// The start of the replacement.
     since: BootTime,
-    /// By when the next copy must serve, or this one stays, if somebody has planned the move.
+    /// For a planned move: the deadline for the new copy to become ready. After that, this copy stays.
     pub(super) until: Option<BootTime>,
-    /// What that move gains.
+    /// The score gain of the planned move.
     pub(super) gain: Option<f64>,
-    /// Until then it is to give way, whether its next copy serves elsewhere or not.
+    /// The copy is marked for preemption until this time, whether or not its replacement becomes ready
+    /// elsewhere.
     pub(super) gives_way: Option<BootTime>,
 }
 
-/// What a home was told of a replica.
+/// A replica's status as reported to its home.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Told {
     pub(super) token: Token,
@@ -58,19 +61,19 @@ pub(super) struct Told {
     pub(super) leaving: Leaving,
 }
 
-/// What is to be done with the copy of a replica.
+/// The next step in replacing a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// Nothing now.
+    /// Do nothing for now.
     Wait,
-    /// Stop it; the next is placed after its end.
+    /// Stop the copy, and place the next one after it has ended.
     StopFirst,
     /// Leave it running, and place another one.
     Overlap(Placement),
 }
 
 impl Lead {
-    /// Takes the next step with every copy that is to be replaced and may be now.
+    /// Takes the next step for every copy whose replacement is due.
     pub(super) fn replace_what_is_due(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let draining = self.draining();
         let due: Vec<ReplicaId> = self
@@ -120,7 +123,7 @@ impl Lead {
         }
     }
 
-    /// Leaves a copy running, and has another one placed that will replace it.
+    /// Leaves a copy running and starts placing its replacement.
     pub(super) fn overlap(
         &mut self,
         now: BootTime,
@@ -156,11 +159,12 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return Step::Wait };
         let Some(p) = m.stage.placement() else { return Step::Wait };
         if m.holds.finished.is_some() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
-            // Nothing is lost with it, and no other copy is to run beside it.
+            // Stopping a finished job loses nothing, and no other copy may run beside it.
             return Step::StopFirst;
         }
         if m.placed.run == RunPhase::Leaving {
-            // Its end is not ours to put off: the next one starts beside it, where it may and fits.
+            // The lead cannot delay this copy's end. Start the next one beside it, if overlap is allowed and
+            // it fits.
             let may = m.may_overlap() && m.change.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
             let goes = may && self.fits_elsewhere(now, replica, p.node, true);
             return if goes { Step::Overlap(p) } else { Step::Wait };
@@ -168,25 +172,26 @@ impl Lead {
         let serves = is_available(m.placed.run);
         let outdated = m.is_outdated();
         if serves && matches!(m.stage, Stage::Committing(_)) {
-            // It served when last heard of; whether it is still there is being asked.
+            // The copy was ready at its last report, and a repeated Commit is checking that it still exists.
             return Step::Wait;
         }
         if serves && m.holds.unleased && !self.may_have_a_copy(replica).is_empty() {
-            // The next copy would have to wait for those nodes.
+            // The next copy would have to wait for the nodes that may run a copy without a lease.
             return Step::Wait;
         }
         if m.change.outgoing.is_some() {
-            // The copy in `stage` is itself a replacement. Until it is ready the older one serves, so this one may go;
-            // once it is, the older one goes first.
+            // The copy in `stage` is itself a replacement. Until it is ready the outgoing copy serves, so
+            // this one may be stopped. Once it is ready, the outgoing copy stops first.
             return if serves || !outdated { Step::Wait } else { Step::StopFirst };
         }
         if outdated && !serves {
-            // An agent that has just started again does not know yet whether what it runs serves: unknown is not absent.
+            // An agent that has just restarted does not know yet whether its copies are ready, so do not
+            // assume that they are not.
             let unknown = now < m.placed.doubt_until && m.change.replace != Replace::StopFirst;
             return if unknown { Step::Wait } else { Step::StopFirst };
         }
         let elsewhere = self.fits_elsewhere(now, replica, p.node, false);
-        // Two at once take more of links than one after the other.
+        // Overlapping copies need more link bandwidth than consecutive ones, so the fit is checked again.
         let overlaps = m.may_overlap() && serves;
         if overlaps && self.fits_elsewhere(now, replica, p.node, true) {
             let leaving = !outdated;
@@ -196,15 +201,15 @@ impl Lead {
                 Step::Overlap(p)
             };
         }
-        // What serves stops only where there will be room for the next one, or for somebody of a higher class.
+        // A serving copy stops only if there will be room for its successor, or if it is preempted.
         let here = outdated && self.fits_in_its_place(now, replica, p);
         let may_end =
             here || if m.change.gives_way.is_some() { self.all_may_give_way(now, p.node) } else { elsewhere };
         if m.change.replace == Replace::StopFirst && may_end { Step::StopFirst } else { Step::Wait }
     }
 
-    /// How many other copies of its service are being replaced by overlap. One whose next copy has not served for long
-    /// may never do so: the others do not wait for it.
+    /// Counts the copies of the replica's service that are being replaced by overlap. A replacement that has
+    /// not become ready for long may never do so, and is not counted.
     fn moves_of(&self, now: BootTime, replica: &ReplicaId) -> usize {
         let moves = |m: &Mandate| m.change.outgoing.as_ref().is_some_and(|o| now.since(o.since) < PATIENCE);
         let of_app = self.mandates.of_app(replica.app);
@@ -219,7 +224,7 @@ impl Lead {
         score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
     }
 
-    /// Whether the node of a copy has room for the next one once this one is gone.
+    /// Returns `true` if the copy's node will have room for the next copy once this one is gone.
     fn fits_in_its_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> bool {
         let Some(m) = self.mandates.get(replica) else { return false };
         let mut sites = self.sites(now, &m.wanted(replica, &Default::default()));
@@ -234,7 +239,8 @@ impl Lead {
         self.members.iter().filter(|(_, member)| member.is_draining()).map(|(node, _)| *node).collect()
     }
 
-    /// Whether the node of a replica's copy is being drained, or the copy alone is ended there, or is to give way.
+    /// Returns `true` if the replica's copy must leave its node: the node is being drained, or the copy is
+    /// being evicted or preempted.
     pub(super) fn leaving(&self, replica: &ReplicaId) -> bool {
         if self
             .mandates
@@ -247,8 +253,8 @@ impl Lead {
         node.and_then(|node| self.members.get(&node)).is_some_and(Member::is_draining)
     }
 
-    /// The same, as the home is told: a copy that serves under an older specification, where the newer one fits nowhere
-    /// in this cluster, is to leave it too.
+    /// Returns the `Leaving` status to report to the home. An outdated copy must also leave if its new
+    /// specification fits nowhere in this cluster.
     pub(super) fn leaving_of(&self, now: BootTime, replica: &ReplicaId) -> Leaving {
         let Some(m) = self.mandates.get(replica) else { return Leaving::No };
         let Some(p) = m.stage.placement() else { return Leaving::No };
@@ -264,7 +270,8 @@ impl Lead {
         }
     }
 
-    /// Nowhere else was room after all: the copy that was to be replaced stays. `true` if there was one.
+    /// Cancels a replacement for which no other node had room, and keeps the outgoing copy. Returns `true` if
+    /// there was one.
     pub(super) fn keep_outgoing(
         &mut self,
         now: BootTime,
@@ -300,7 +307,7 @@ impl Lead {
         true
     }
 
-    /// Copies whose replacements are ready are closed.
+    /// Closes the outgoing copies whose replacements are ready.
     pub(super) fn close_outgoing(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let resend = self.config.resend;
         let mut orders = Vec::new();
@@ -320,7 +327,7 @@ impl Lead {
         }
     }
 
-    /// Tells homes what has changed about copies since they were last told.
+    /// Reports to homes the copies whose status has changed since the last report.
     pub(super) fn tell_news(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let draining = self.draining();
         let news: Vec<ReplicaId> = self
@@ -334,7 +341,8 @@ impl Lead {
         }
     }
 
-    /// The home said what may be done with the present copy. It counts only while there is a reason to do something.
+    /// Stores the home's permission to replace the current copy. It applies only while there is a reason to
+    /// replace that copy.
     pub(super) fn allow(&mut self, now: BootTime, replica: &ReplicaId, replace: Replace) {
         let leaving = self.leaving(replica);
         let Some(m) = self.mandates.get_mut(replica) else { return };
@@ -345,7 +353,7 @@ impl Lead {
         }
     }
 
-    /// The node that runs the copy which a replica's next one is to replace.
+    /// Returns the node of the replica's outgoing copy.
     pub(super) fn to_be_replaced(&self, replica: &ReplicaId) -> Option<NodeId> {
         self.mandates.get(replica)?.change.outgoing.as_ref().map(|outgoing| outgoing.placement.node)
     }
@@ -368,7 +376,8 @@ impl Outgoing {
 }
 
 impl Mandate {
-    /// Its node says how the copy there fares. `false` if it has said something else since.
+    /// Updates the copy's phase from its node's message. Returns `false` if a newer message has already been
+    /// handled.
     pub(super) fn hear_run(&mut self, now: BootTime, run: RunPhase, told: messages::Told) -> bool {
         if told.is_before(self.placed.run_told) {
             return false;
@@ -380,17 +389,18 @@ impl Mandate {
         true
     }
 
-    /// Where its next copy is to go by a plan. That holds only while the copy there was then serves: without it any node will do.
+    /// Returns the node planned for the next copy. The plan applies only while the outgoing copy serves;
+    /// without that copy, any node will do.
     pub(super) fn planned_for(&self) -> Option<NodeId> {
         self.search.destination.filter(|_| self.change.outgoing.is_some())
     }
 
-    /// The copy there is, or is being placed; where neither is, the one that waits for another to replace it.
+    /// Returns the current copy or open attempt, or otherwise the outgoing copy.
     pub(super) fn present(&self) -> Option<Placement> {
         self.stage.placement().or_else(|| self.change.outgoing.as_ref().map(|outgoing| outgoing.placement))
     }
 
-    /// Whether its node is among those that are being drained, or the copy alone is ended there, or is to give way.
+    /// Returns `true` if the copy's node is in `draining`, or the copy is being evicted or preempted.
     fn leaves(&self, draining: &BTreeSet<NodeId>) -> bool {
         let node = self.stage.placement().map(|p| p.node);
         let alone = self.placed.run == RunPhase::Leaving || self.change.gives_way.is_some();
@@ -409,20 +419,20 @@ impl Mandate {
                     || (told.leaving != Leaving::No && !self.leaves(draining) && !self.is_outdated())
             }
             (Stage::Held(_), None) => true,
-            // Whether it is still there is being asked.
+            // The Commit is being repeated to check that the copy still exists.
             (Stage::Committing(p), Some(told)) if told.token == p.token => false,
             (_, Some(told)) => told.run != RunPhase::Waiting,
             (_, None) => false,
         }
     }
 
-    /// Whether the copy there is, or is being placed, is of an older specification.
+    /// Returns `true` if the current copy or open attempt uses an older specification.
     pub(super) fn is_outdated(&self) -> bool {
         self.stage.placement().is_some() && self.placed.generation < self.spec.generation
     }
 }
 
-/// Whether a copy in this state counts as there: it serves, or has done what it was to do.
+/// Returns `true` if a copy in this phase counts as available: it is ready or has finished.
 pub(crate) fn is_available(run: RunPhase) -> bool {
     matches!(run, RunPhase::Ready | RunPhase::Finished)
 }

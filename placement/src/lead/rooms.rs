@@ -1,4 +1,4 @@
-//! What is free on each node, for many replicas that look for one in the same moment: found out once, and not for each of them.
+//! A cache of each node's free resources, computed once when many replicas are placed in the same step.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use codeco_protocol::resources::Resources;
 use super::constraints::{Occupant, copies_of};
 use super::{Lead, Member};
 
-/// See the module.
+/// The free resources of each node.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Rooms(BTreeMap<NodeId, Resources>);
 
 impl Rooms {
-    /// What is left on a node beside `more`, of which it does not know.
+    /// Returns the free resources of a node after subtracting `more`, copies that the cache does not include.
     pub(super) fn left_on<'a>(
         &self,
         node: NodeId,
@@ -26,7 +26,7 @@ impl Rooms {
         more.fold(free.clone(), |free, other| free.minus(&other.resources.as_replica_of(&facts.capacity)))
     }
 
-    /// One more has been given a node.
+    /// Subtracts the resources of a replica that was just placed on `node`.
     pub(super) fn take(&mut self, node: NodeId, member: &Member, resources: &Resources) {
         if let (Some(free), Some(facts)) = (self.0.get_mut(&node), &member.facts) {
             *free = free.minus(&resources.as_replica_of(&facts.capacity));

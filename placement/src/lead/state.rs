@@ -1,4 +1,4 @@
-//! A lead's knowledge of each node and each mandate.
+//! The lead's state for each node and each mandate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,35 +21,37 @@ use crate::lease::LeadLease;
 pub struct Member {
     /// Its name.
     pub name: NodeName,
-    /// Its latest word about itself.
+    /// The facts it last reported.
     pub facts: Option<NodeFacts>,
-    /// The time of that word.
+    /// The time of its last report or lease request.
     pub heard: Option<BootTime>,
-    /// Its lease, from this side.
+    /// The lead's side of its lease.
     pub lease: LeadLease,
     /// The incarnation that reported to this term.
     pub reported: Option<Incarnation>,
-    /// Its copies when it was last heard.
+    /// The copies it last listed.
     pub held: BTreeMap<ReplicaId, HeldBrief>,
-    /// The copies of its last report that were started as `fence`, whatever their policy is by now.
+    /// The copies in its last report that were started as `fence`, regardless of their current policy.
     pub(super) fenced: BTreeSet<Token>,
-    /// Its free room when it last refused, until it speaks of itself again.
+    /// The free resources it stated in its last refusal. Cleared by its next report or lease request.
     pub refused_with: Option<Resources>,
     /// Its lease was waited out and it has not answered since.
     pub lost: bool,
     /// The time of that loss.
     pub(super) lost_since: Option<BootTime>,
-    /// The place of `held` among its messages.
+    /// The order of the message that `held` came from.
     pub told: Told,
     pub(super) next_fence: BootTime,
 }
 
-/// A mandate of this cluster: the home's order, the stage of its open attempt, and one part for each concern.
+/// A mandate of this cluster: the home's offer, the stage of the open attempt, and the lead's working state
+/// for it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Mandate {
-    /// The epoch it was given under: that of the tokens of its copies.
+    /// The epoch under which it was given. The tokens of its copies carry this epoch.
     pub epoch: Epoch,
-    /// The right to speak for it; its owner is the home. Above `epoch` once another home has adopted the application.
+    /// The epoch of its current home, which is the epoch's owner. Greater than `epoch` once another home has
+    /// adopted the application.
     pub home: Epoch,
     /// The mandate.
     pub mandate: MandateId,
@@ -57,19 +59,19 @@ pub struct Mandate {
     pub spec: WorkloadSpec,
     /// Labels its node must have.
     pub node_selector: Vec<(String, String)>,
-    /// The application around it.
+    /// The application it belongs to.
     pub context: AppContext,
-    /// Further rules for its place.
+    /// Further placement rules.
     pub rules: PlaceRules,
-    /// Ports of its node that it needs for itself.
+    /// The host ports it needs exclusively.
     pub(super) ports: BTreeSet<String>,
     /// Its open attempt.
     pub stage: Stage,
-    /// The home wants it back.
+    /// True if the home has recalled it.
     pub recalled: bool,
     /// The checkpoint for its next copy.
     pub(super) left: Option<Left>,
-    /// The copy in `stage`.
+    /// Details of the copy in `stage`.
     pub placed: Placed,
     pub(super) search: Search,
     pub(super) change: Change,
@@ -77,82 +79,84 @@ pub struct Mandate {
     pub(super) talk: Talk,
 }
 
-/// The copy that a node was given last.
+/// The copy most recently assigned to a node.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Placed {
     /// Its generation.
     pub generation: u64,
-    /// Its phase, as its node says.
+    /// Its phase, as reported by its node.
     pub run: RunPhase,
-    /// The place of `run` among that node's messages.
+    /// The order of the message that `run` came from.
     pub(super) run_told: Told,
-    /// Until then a copy that served, and of which its node says that it does not yet, may serve after all.
+    /// Grace period: a copy that was ready and is now reported as not yet ready may still be serving until
+    /// this time.
     pub(super) doubt_until: BootTime,
-    /// It may run once only, whatever the specification says by now.
+    /// True if it was placed as `fence`, regardless of the current specification.
     pub(super) fenced: bool,
     pub(super) resources: Resources,
     /// Its channels, which may be reserved on links.
     pub(super) channels: Vec<ChannelSpec>,
-    /// The next repeat of the order that its node has not answered.
+    /// The time at which an unanswered order is next resent.
     pub(super) next_send: BootTime,
 }
 
-/// The search for a node.
+/// The state of the search for a node.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Search {
     pub(super) cause: Cause,
     pub(super) next_try: BootTime,
     pub(super) refused: BTreeSet<NodeId>,
-    /// Rejections by nodes that had promised it, since it last served.
+    /// Number of nodes that committed and then rejected the replica since it was last ready.
     pub(super) rejections: u32,
-    /// The start of the wait for a node that was asked to reserve.
+    /// The start of the wait for the answer to a reservation.
     pub(super) asked: Option<BootTime>,
     pub(super) idle_since: Option<BootTime>,
     pub(super) told_unplaceable: bool,
-    /// Its node by a plan, which may be its present one.
+    /// The node chosen by a plan, which may be the current node.
     pub(super) destination: Option<NodeId>,
-    /// The node whose restart has ended its copy: the next one goes there if it can, where its files are.
+    /// The node whose restart ended the last copy. The next copy prefers that node, because its files are
+    /// there.
     pub(super) returns_to: Option<NodeId>,
     /// The last copy that may have run, as far as this lead knows.
     pub(super) last: Option<Placement>,
 }
 
-/// The replacement of one copy by the next.
+/// The state of replacing one copy by the next.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Change {
-    /// The home's permission to replace the present copy.
+    /// The home's permission to replace the current copy.
     pub(super) replace: Replace,
     /// The copy that serves until the one in `stage` is ready.
     pub(super) outgoing: Option<replace::Outgoing>,
-    /// Until then it is to give way to a replica of a higher class.
+    /// The copy is marked for preemption by a higher class until this time.
     pub(super) gives_way: Option<BootTime>,
-    /// The class of that replica.
+    /// The class of the preempting replica.
     pub(super) makes_room_for: Priority,
 }
 
-/// Reasons for which no next copy is placed.
+/// Conditions that hold back the placement of the next copy.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Holds {
-    /// It may not run, because its home is silent.
+    /// True if the replica may not run because its home is silent.
     pub(super) suspended: bool,
-    /// Its last copy was left behind on a lost node, or may be on one that has not been heard in this term.
+    /// True if its last copy was left on a lost node, or may be on a node that has not reported in this term.
     pub(super) adrift: bool,
-    /// An event has said that the brake holds it.
+    /// True once an event has reported that the brake holds this replica.
     pub(super) told_held: bool,
     /// See [`super::marks::Doubt::Unconfirmed`].
     pub(super) unconfirmed: bool,
     /// See [`super::marks::Doubt::Unleased`].
     pub(super) unleased: bool,
-    /// No node lists its copy: until then an earlier life of one may still run it.
+    /// No node lists its copy, but the original of a cloned node may still run it until this time.
     pub(super) twin_until: BootTime,
-    /// A job has had nothing to do since then: see `jobs.rs`.
+    /// The time since which a job has been finished or waiting for its schedule: see `jobs.rs`.
     pub(super) finished: Option<WallTime>,
 }
 
-/// The exchange with its home.
+/// The state of the exchange with a mandate's home.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Talk {
-    /// Generation of the home's latest specification, which need not be allowed yet.
+    /// Generation of the home's latest specification, which the home may not have allowed to roll out yet.
     pub(super) newest: u64,
     /// The time of the home's last offer.
     pub(super) wanted_at: BootTime,
@@ -161,7 +165,7 @@ pub(super) struct Talk {
     pub(super) told: Option<replace::Told>,
 }
 
-/// A mandate that went back to its home.
+/// A mandate that was handed back to its home.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HandedBack {
     pub(super) epoch: Epoch,

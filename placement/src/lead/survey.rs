@@ -1,4 +1,4 @@
-//! What runs where in a cluster, for a search that looks at all replicas together.
+//! Builds a snapshot of a cluster's nodes and copies for the planner, which optimizes all replicas together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,8 @@ use crate::delay::Delay;
 use crate::rebalance::{Group, Line, Place, Running, Survey, Waiting};
 
 impl Lead {
-    /// The nodes that can be had, and the replicas they have promised. What is on its way counts as used.
+    /// Returns the available nodes and their committed replicas. Resources of copies still being placed count
+    /// as used.
     #[must_use]
     pub fn survey(&self, now: BootTime) -> Survey {
         let mut survey = Survey { calm: self.calm(now), ..Survey::default() };
@@ -47,7 +48,7 @@ impl Lead {
         self.add_replicas(now, &nodes, &mut survey);
         self.add_room(&nodes, &mut survey);
         if survey.lines.is_empty() {
-            // Nobody asks how long a message takes.
+            // Without channels, the delays are not needed.
             return survey;
         }
         let facts_of = |id| self.members.get(&id).and_then(|member| member.facts.as_ref());
@@ -61,7 +62,8 @@ impl Lead {
         survey
     }
 
-    /// Since when no node was lost, if every replica serves.
+    /// Returns the time since the last node loss or the start of the term, or `None` unless every replica is
+    /// available and the brake is off.
     fn calm(&self, now: BootTime) -> Option<Micros> {
         let is_settled = |m: &Mandate| {
             matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run) && m.change.outgoing.is_none()
@@ -131,7 +133,7 @@ impl Lead {
         }
     }
 
-    /// What is free on each node, with what the replicas there would leave.
+    /// Fills in the free resources of each node, after subtracting the copies placed there.
     fn add_room(&self, nodes: &BTreeMap<NodeId, usize>, survey: &mut Survey) {
         let mut placed: BTreeMap<NodeId, Vec<Occupant<'_>>> = BTreeMap::new();
         self.placed().for_each(|occupant| placed.entry(occupant.node).or_default().push(occupant));

@@ -62,7 +62,7 @@ fn facts(node: NodeId, free: u64) -> NodeFacts {
     }
 }
 
-/// A lead, the journal a shell would have written, and what it sent last.
+/// A test harness: a lead, the journal that a shell would have written, and a clock.
 struct Play {
     lead: Lead,
     journal: Vec<LeadRecord>,
@@ -71,7 +71,7 @@ struct Play {
 }
 
 impl Play {
-    /// A lead in office without nodes.
+    /// Starts an elected lead without nodes.
     fn new() -> Self {
         Self::on(vec![])
     }
@@ -178,7 +178,7 @@ impl Play {
         self.hear(HOME, M::Recall { epoch: EPOCH, mandate: MandateId(mandate), replica: replica() })
     }
 
-    /// Goes through offer, reserve and commit; the token and its node.
+    /// Runs offer, reserve and commit. Returns the node and the token.
     fn placed(&mut self, partition: PartitionPolicy) -> (NodeId, Token) {
         let (node, token) = reserve(&self.offered(1, 1, partition)).expect("reserves");
         self.hear(node, M::Reserved { replica: replica(), token });
@@ -191,7 +191,7 @@ impl Play {
         self.hear(node, M::Closed { replica: replica(), token, reason, free: size(50) })
     }
 
-    /// Lets time pass in steps in which only `alive` asks for leases.
+    /// Advances time in steps, during which only `alive` requests leases.
     fn passes(&mut self, span: Micros, alive: NodeId, held: &[HeldBrief]) -> Vec<(MemberId, M)> {
         let end = self.now + span;
         let mut sent = vec![];
@@ -297,7 +297,8 @@ fn lead_that_gave_an_attempt_up_while_its_commit_was_under_way_closes_the_reserv
     play.hear(N1, M::Reserved { replica: replica(), token: old });
     let (node, _) = reserve(&play.passes(Micros::from_secs(4), N2, &[])).expect("waited out");
     assert_eq!(node, N2);
-    // The commit has still not arrived: it would be kept, and started under the lease that is granted now.
+    // The Commit has still not arrived. If the reservation were kept, it would start under the lease granted
+    // now.
     let sent = play.asks(N1, 900, vec![HeldBrief { phase: HeldPhase::Reserved, ..brief(old) }]);
     let revokes = |m: &M| matches!(m, M::LeaseGrant { revoke, .. } if *revoke == [(replica(), old)]);
     assert!(any(&sent, revokes), "{sent:?}");
@@ -414,7 +415,7 @@ fn lead_asked_to_keep_what_it_has_answers_with_the_old_generation_and_stops_noth
         unreachable!()
     };
     let spec = spec(2, PartitionPolicy::Fence);
-    // Allowed for a copy that is long gone.
+    // The permission is for a copy that is long gone.
     let (replace, replaces) = (Replace::StopFirst, Some(Token::default()));
     let rules = Default::default();
     let late =
@@ -535,7 +536,7 @@ fn lead_hears_of_a_copy_in_the_order_in_which_its_node_spoke() {
     assert_eq!(run(&play), Some(RunPhase::Ready), "a new life counts afresh");
 }
 
-/// Asks a lead to forget a node, and writes down what it writes down.
+/// Asks the lead to forget a node, and journals the resulting records.
 fn forgets(play: &mut Play, node: NodeId, forced: bool) -> Result<(), ForgetError> {
     let mut out = vec![];
     let told = play.lead.forget(play.now, node, forced, &mut out);
@@ -568,7 +569,7 @@ fn lead_forgets_a_node_only_once_it_is_waited_out_or_an_operator_says_that_nothi
     assert_eq!(forgets(&mut play, N1, false), Ok(()));
     assert_eq!(forgets(&mut play, N1, false), Ok(()), "twice is as good");
     assert!(play.lead.owed.is_empty() && play.lead.members().all(|(node, _)| node != N1));
-    // So it is for whoever goes on from the journal, and from what is left of it.
+    // The node stays forgotten for a lead recovered from the journal or from its snapshot.
     let again = Play::on(play.journal.clone());
     assert!(again.lead.members().all(|(node, _)| node != N1));
     let compacted = Lead::recover(config(), &play.lead.snapshot());

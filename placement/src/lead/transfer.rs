@@ -1,10 +1,10 @@
-//! Moves that were planned: a copy that serves goes to a node of the planner's choice, or stays where it is.
+//! Execution of planned moves: a serving copy goes to the node that the planner chose, or stays where it is.
 //!
-//! Each is begun as soon as there is room for it, in their order as far as that matters, and one that is no longer possible is
-//! left out. Nothing of a plan is written down: whoever leads next goes on with what runs.
+//! Each move starts as soon as there is room for it, in plan order where that matters. A move that is no
+//! longer possible is skipped. Plans are not journalled: the next lead continues from the running copies.
 //!
-//! What runs on a drained node waits a moment for a plan, which looks at all of it together. Where none comes, or one of its
-//! moves cannot be made, each replica finds a node of its own ([`super::replace`]).
+//! Copies on a draining node wait briefly for a plan, which considers all of them together. If no plan comes
+//! or a move fails, each replica is placed on its own ([`super::replace`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,37 +21,39 @@ use super::{Cause, Lead, LeadNote, LeadOutput, Mandate};
 use crate::attempt::{Placement, Stage};
 use crate::score;
 
-/// Most moves of a plan.
+/// Maximum number of moves in a plan.
 pub const TRANSFERS_MAX: usize = 1_024;
-/// Planned moves to one node that are under way at the same time: it pulls images, and warms up caches.
+/// Maximum number of concurrent planned moves to one node, which has to pull images and warm up caches.
 const AT_ONCE: usize = 8;
-/// Moves looked at in one step to find some that can begin.
+/// Maximum number of waiting moves tried in one step.
 const LOOKS: usize = 16;
-/// A move that has not begun by then is left out: the plan is old. One whose next copy does not serve by then is taken back.
+/// A move that has not started within this time is skipped as outdated. A move whose new copy is not ready
+/// within this time is rolled back.
 pub(super) const PATIENCE: Micros = Micros::from_secs(600);
 
-/// A move that somebody has planned.
+/// A planned move.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Transfer {
     /// The replica.
     pub replica: ReplicaId,
-    /// The copy that was there when it was planned.
+    /// The replica's copy at the time of planning.
     pub token: Token,
-    /// Where it is to go.
+    /// The destination.
     pub to: NodeId,
-    /// What the total of the cluster is lower by then, if it moves for that: some moves only make others possible.
+    /// The reduction of the cluster's total score. `None` for a move that only makes other moves possible.
     pub gain: Option<f64>,
 }
 
 /// A plan that is being carried out.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Transfers {
-    /// What has not begun.
+    /// Moves that have not started.
     waiting: Vec<Transfer>,
     until: BootTime,
-    /// Where it has brought replicas: one that parks goes on under another token.
+    /// The node to which this plan has moved each replica. It identifies a replica on an intermediate node,
+    /// which has a new token there.
     brought: BTreeMap<ReplicaId, NodeId>,
-    /// Nodes that are being drained: until when what runs there waits for a plan.
+    /// Nodes being drained, each with the time until which its copies wait for a plan.
     drained: BTreeMap<NodeId, BootTime>,
 }
 
@@ -62,10 +64,10 @@ impl Transfers {
     }
 }
 
-/// Why a plan is not carried out.
+/// The reason a plan is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// It does not decide here, or not yet.
+    /// This member does not lead, or its takeover is not complete.
     #[error("this node does not lead its cluster, or has not heard of all its nodes yet")]
     NoOffice,
     /// Another plan is being carried out.
@@ -77,10 +79,10 @@ pub enum TransferError {
 }
 
 impl Mandate {
-    /// Whether its copy serves and another may run beside it: then it can go elsewhere, and nobody notices.
+    /// Returns `true` if the copy is ready and may overlap with another, so it can move without downtime.
     pub(super) fn may_transfer(&self) -> bool {
         matches!(self.stage, Stage::Held(_))
-            // What has finished would be done again elsewhere.
+            // A finished job would run again on the new node.
             && self.placed.run == RunPhase::Ready
             && self.spec.partition == PartitionPolicy::Autonomous
             && self.change.outgoing.is_none()
@@ -89,7 +91,7 @@ impl Mandate {
 }
 
 impl Lead {
-    /// Why a replica is placed, as people read it: of a planned move, also what it leaves, and what that gains.
+    /// Describes why a replica is being placed. For a planned move, this includes the old node and the gain.
     pub(super) fn cause_told(&self, m: &Mandate) -> String {
         let Some(outgoing) = m.change.outgoing.as_ref().filter(|_| m.search.cause == Cause::Planned) else {
             return m.search.cause.to_string();
@@ -105,7 +107,7 @@ impl Lead {
     /// Begins to carry out a plan.
     ///
     /// # Errors
-    /// [`TransferError`]; nothing has changed then.
+    /// [`TransferError`]. The state is unchanged on error.
     pub fn transfer(&mut self, now: BootTime, plan: Vec<Transfer>) -> Result<(), TransferError> {
         match self.transfers.waiting.len() {
             0 => self.begin(now, plan),
@@ -113,10 +115,11 @@ impl Lead {
         }
     }
 
-    /// Begins to carry out a plan for what runs on drained nodes. What else was planned is given up: it knew nothing of that.
+    /// Starts a plan for the copies on draining nodes. Any earlier plan is dropped, since it did not consider
+    /// the drain.
     ///
     /// # Errors
-    /// [`TransferError`]; nothing has changed then.
+    /// [`TransferError`]. The state is unchanged on error.
     pub fn evacuate(&mut self, now: BootTime, plan: Vec<Transfer>) -> Result<(), TransferError> {
         self.begin(now, plan)?;
         self.transfers.drained.values_mut().for_each(|waits_until| *waits_until = now);
@@ -135,31 +138,31 @@ impl Lead {
         Ok(())
     }
 
-    /// Whether there are replicas on drained nodes that wait for a plan.
+    /// Returns `true` if replicas on draining nodes are waiting for a plan.
     #[must_use]
     pub fn asks_for_plan(&self, now: BootTime) -> bool {
         self.ready && self.transfers.drained.values().any(|waits_until| now < *waits_until)
     }
 
-    /// Whether there are replicas that fit nowhere unless others move. Once a survey has been made for them, they wait until
-    /// it is worth another try.
+    /// Returns `true` if some replicas fit nowhere unless others move. After a search for room, they are not
+    /// counted until their retry is due.
     #[must_use]
     pub fn asks_for_room(&self, now: BootTime) -> bool {
         self.ready && self.transfers.waiting.is_empty() && self.unmet.due(now).next().is_some()
     }
 
-    /// Somebody looks for room for them.
+    /// Records that the planner is searching for room for the replicas that fit nowhere.
     pub fn room_is_looked_for(&mut self, now: BootTime) {
         let sum: u64 = self.config.cluster.as_str().bytes().map(u64::from).sum();
         self.unmet.tried(now, Micros::from_secs(sum % 8 * 2));
     }
 
-    /// Whether a node is drained, and what runs there is to wait for a plan.
+    /// Returns `true` if `node` is being drained and its copies should still wait for a plan.
     pub(super) fn awaits_plan(&self, now: BootTime, node: NodeId) -> bool {
         self.transfers.drained.get(&node).is_some_and(|waits_until| now < *waits_until)
     }
 
-    /// Begins what is next, as far as that is possible now.
+    /// Starts the planned moves that are possible now.
     pub(super) fn go_on_with_transfers(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         self.take_back_what_does_not_serve(now, out);
         if now >= self.transfers.until {
@@ -173,7 +176,7 @@ impl Lead {
         let mut moving: BTreeSet<_> = moves.map(|(replica, _)| service(replica)).collect();
         let (mut looks, mut again) = (0, Vec::new());
         for transfer in std::mem::take(&mut self.transfers.waiting) {
-            // One copy of a service after the other.
+            // Move only one copy of a service at a time.
             if looks >= LOOKS || moving.contains(&service(&transfer.replica)) {
                 self.transfers.waiting.push(transfer);
                 continue;
@@ -184,7 +187,8 @@ impl Lead {
                 continue;
             };
             if !moving.is_empty() {
-                // What is on its way may be what stands against it. Those that were not looked at come first then.
+                // A move in progress may be blocking this one. Retry it after the moves that were not tried
+                // yet.
                 again.push(transfer);
             } else {
                 let to = self.name_of(transfer.to);
@@ -201,7 +205,7 @@ impl Lead {
         self.transfers.drained = drained.map(|(node, _)| (*node, waits_until(node))).collect();
     }
 
-    /// A copy whose planned successor never serves keeps its place.
+    /// Rolls back planned moves whose new copy did not become ready in time. The old copy stays.
     fn take_back_what_does_not_serve(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let mut failed = Vec::new();
         self.mandates.each_awake(|replica, m| {
@@ -210,7 +214,7 @@ impl Lead {
             let next = m.stage.placement().filter(|_| !is_available(m.placed.run));
             let Some(next) = next.filter(|_| m.stage.close()) else { return };
             outgoing.until = None;
-            // There it is already, so that no other node is asked.
+            // Set the old copy's node as the destination, so that no other node is tried.
             m.search.destination = Some(outgoing.placement.node);
             m.placed.next_send = now;
             failed.push((replica.clone(), next.node));

@@ -1,6 +1,9 @@
-//! A node that does not know a copy proves nothing about it: the node may be a clone, made before the copy was placed or
-//! without the journal, whose original still runs it. So a `fence` replica whose end no node has seen is placed again, or
-//! handed back, only when the original's lease is over.
+//! Protection against cloned nodes.
+//!
+//! A node that does not know a copy does not prove that the copy has ended. The node may be a clone, made
+//! before the copy was placed or without the journal, and its original may still run the copy. So if no node
+//! has observed the end of a `fence` copy, the replica is placed again or handed back only after the
+//! original's lease has expired.
 
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::ClosedReason;
@@ -13,7 +16,7 @@ use crate::attempt::Stage;
 use crate::rules::Rule;
 
 impl Lead {
-    /// A new lead waits for every `fence` replica, until a node reports its copy.
+    /// Makes a new lead wait out earlier leases for every `fence` replica, unless a node reports its copy.
     pub(super) fn wait_out_unreported(&mut self) {
         self.mandates.each_awake(|_, m| {
             if m.stage == Stage::Idle
@@ -25,7 +28,8 @@ impl Lead {
         });
     }
 
-    /// A node calls `token` closed: the wait begins, unless the node has seen the end.
+    /// Handles a node's answer that `token` is closed. Starts the wait unless the node observed the copy's
+    /// end.
     pub(super) fn weigh_end(
         &mut self,
         node: NodeId,
@@ -40,7 +44,7 @@ impl Lead {
         }
     }
 
-    /// The node of the open attempt does not know it.
+    /// Starts the wait for a possible original, because the node of the open attempt does not know the copy.
     pub(super) fn wait_out_twin(&mut self, replica: &ReplicaId) {
         if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.placed.fenced && m.stage.may_run())
             && let Some(member) = m.stage.placement().and_then(|p| self.members.get(&p.node))
@@ -51,8 +55,9 @@ impl Lead {
         }
     }
 
-    /// A home offers a mandate for the first time since a cold start. The whole site may be a clone, whose original grants
-    /// its own leases: it stops that only now, when the home's side refuses it.
+    /// Starts the wait when a home first offers a mandate after a cold start. The whole site may be a clone,
+    /// whose original grants its own leases. The original stops doing so only now, when the home's side
+    /// refuses it.
     pub(super) fn wait_out_original_site(&mut self, now: BootTime, replica: &ReplicaId) {
         let lease_ends = now + self.lease_in_force().wait_out();
         if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.unconfirmed) {
@@ -60,7 +65,8 @@ impl Lead {
         }
     }
 
-    /// An operator says that nothing of `node` runs. Copies that no node has reported are taken to have been there.
+    /// Ends the waits for `node` after an operator has declared that it runs nothing. Copies that no node has
+    /// reported are assumed to have been there.
     pub(super) fn forget_twins(&mut self, node: NodeId) {
         self.mandates.each_awake(|_, m| {
             if m.search.last.is_none_or(|p| p.node == node) {

@@ -1,7 +1,9 @@
-//! Replicas that homes ask about again and again, because they fit nowhere: for them others may move.
+//! Unmet demands: replicas that homes keep requesting because they fit nowhere. Other copies may be moved to
+//! make room for them.
 //!
-//! A lead is asked before anything is given to it, and does not hear what other clusters have answered. But a home that finds a
-//! place asks no more, so whoever goes on asking has none. Nothing of this is written down: it is asked for again.
+//! A lead sees bid requests, but not the answers of other clusters. A home stops asking once it finds a
+//! place, so repeated requests mean that it has found none. Unmet demands are not journalled, since the home
+//! repeats them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,49 +13,49 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::constraints::Wanted;
 
-/// How long a home must have asked.
+/// Minimum time for which a home must have been asking.
 const INSISTS: Micros = Micros::from_secs(3);
-/// Who has not asked for so long has found a place, or wants none any more.
+/// A demand that is not repeated for this long has been placed or withdrawn.
 const SILENT: Micros = Micros::from_secs(5);
-/// How long after others could make no room, or were asked to, that is tried again: twice as long each time, up to so many.
+/// Delay before the search for room is repeated. It doubles each time, up to `DOUBLINGS_MAX` times.
 const PAUSE: Micros = Micros::from_secs(15);
 const DOUBLINGS_MAX: u32 = 5;
-/// The same, where others are to stop for it.
+/// A demand may preempt other copies only if it was repeated within this time.
 const PRESSING: Micros = Micros::from_secs(2);
-/// Most replicas that are remembered.
+/// Maximum number of demands that are remembered.
 const MOST: usize = 64;
 
-/// See the module.
+/// The unmet demands, by replica.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Unmet(BTreeMap<ReplicaId, Wish>);
 
-/// What is asked for.
+/// A demand that fits nowhere, with the times of its first and last request.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Wish {
     pub(super) context: AppContext,
     pub(super) demand: Demand,
     first: BootTime,
     last: BootTime,
-    /// Not before then.
+    /// The earliest time for the next search for room.
     due: BootTime,
-    /// How often somebody has looked for room for it.
+    /// Number of searches for room so far.
     tries: u32,
 }
 
 impl Wish {
-    /// As a replica that looks for a node.
+    /// Returns the request for a node for this demand.
     pub(super) fn wanted<'a>(&'a self, refused: &'a BTreeSet<NodeId>) -> Wanted<'a> {
         Wanted::of(&self.context, &self.demand, refused)
     }
 
-    /// Whether others may be asked to make room for it. Somebody who only wants to know what would happen asks once.
+    /// Returns `true` if a search for room is due. A dry run asks only once, so it never triggers one.
     fn is_due(&self, now: BootTime) -> bool {
         self.last.since(self.first) >= INSISTS && now.since(self.last) < SILENT && now >= self.due
     }
 }
 
 impl Unmet {
-    /// Nowhere was room for a replica.
+    /// Records that no node had room for a replica.
     pub(super) fn note(&mut self, now: BootTime, context: &AppContext, demand: &Demand) {
         self.0.retain(|_, wish| now.since(wish.last) < SILENT);
         if let Some(known) = self.0.get_mut(&demand.replica).filter(|known| known.demand == *demand) {
@@ -65,8 +67,8 @@ impl Unmet {
         }
     }
 
-    /// When it is the turn of a new one, if it can be remembered. Where there are as many as may be, it takes the place of one
-    /// that has had its turn, and waits in its stead.
+    /// Makes room for a new demand and returns its due time, or `None` if it cannot be stored. If the table
+    /// is full, the demand replaces one that has already been tried, and inherits its due time.
     fn make_way(&mut self, now: BootTime, replica: &ReplicaId) -> Option<BootTime> {
         if self.0.len() < MOST || self.0.contains_key(replica) {
             return Some(now);
@@ -76,12 +78,14 @@ impl Unmet {
         self.0.remove(&tried).map(|wish| wish.due)
     }
 
-    /// A replica for which copies of lower classes may have to stop: it is still asked for, and no moves have made room before.
+    /// Returns the demand if it may preempt lower classes: it is still being requested, and an earlier search
+    /// found no moves that make room.
     pub(super) fn pressing(&self, now: BootTime, replica: &ReplicaId) -> Option<&Wish> {
         self.0.get(replica).filter(|wish| wish.tries > 1 && now.since(wish.last) < PRESSING)
     }
 
-    /// There is room, or something else stands against it. Whoever goes on asking all the same keeps its pause.
+    /// Drops a demand that now fits, or fails for a reason other than room. A demand that was already tried
+    /// is kept, so that its retry delay still applies.
     pub(super) fn forget(&mut self, now: BootTime, replica: &ReplicaId) {
         match self.0.get_mut(replica) {
             Some(wish) if wish.tries > 0 => wish.last = now,
@@ -89,12 +93,13 @@ impl Unmet {
         }
     }
 
-    /// Those for which others may be asked to make room now.
+    /// Returns the demands for which a search for room is due.
     pub(super) fn due(&self, now: BootTime) -> impl Iterator<Item = &Wish> {
         self.0.values().filter(move |wish| wish.is_due(now))
     }
 
-    /// Somebody has looked for room for those. Clusters that were asked for the same replica should not try again `together`.
+    /// Records a search for all due demands. `together` is added to the retry delay, so that clusters asked
+    /// for the same replica do not retry at the same time.
     pub(super) fn tried(&mut self, now: BootTime, together: Micros) {
         for wish in self.0.values_mut().filter(|wish| wish.is_due(now)) {
             wish.due = now + Micros(PAUSE.0 << wish.tries.min(DOUBLINGS_MAX)) + together;

@@ -1,4 +1,4 @@
-//! A replica for which no node is found: it is tried again, or goes back to its home.
+//! Handling of a replica for which no node is found: it is retried, or its mandate is handed back.
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::Obstacle;
@@ -8,22 +8,23 @@ use super::placing::RETRY;
 use super::{Cause, Lead, LeadNote, LeadOutput, Mandate};
 use crate::score::{Candidate, Ranking};
 
-/// The facts that decide between both.
+/// The inputs to the choice between retrying and handing back.
 #[derive(Debug, Clone, Copy)]
 struct Situation {
     cause: Cause,
-    /// The home has heard of a copy under this specification.
+    /// True if a copy of this specification has been reported to the home.
     accepted: bool,
-    /// The home has asked for it lately. One that has not cannot give it to another cluster either.
+    /// True if the home has offered the replica recently. A silent home could not give it to another cluster
+    /// either.
     wanted: bool,
-    /// A copy without a lease may still come back.
+    /// True if a copy without a lease may still come back.
     leaves_copies: bool,
-    /// It has had no node for `hand_back_after`.
+    /// True if the replica has had no node for `hand_back_after`.
     waited: bool,
 }
 
 impl Situation {
-    /// The first row that fits counts.
+    /// Returns `true` if the mandate should be handed back. The first matching arm decides.
     fn goes_back(self) -> bool {
         match self {
             Self { cause: Cause::New, accepted: false, .. } => true,
@@ -35,8 +36,8 @@ impl Situation {
 }
 
 impl Mandate {
-    /// Lets nodes that have refused be asked again. One that has just rejected it stays out while it is `patient` and others
-    /// only lack room: they may have it in a moment.
+    /// Allows nodes that refused the replica to be asked again. While `patient`, a node that has just
+    /// rejected it stays excluded if other nodes only lack room, since they may have room soon.
     fn forgive(&mut self, ranking: &Ranking, patient: bool) {
         let search = &mut self.search;
         let rejected_by = search.last.map(|p| p.node).filter(|_| search.rejections == 1);
@@ -46,7 +47,7 @@ impl Mandate {
         let waits = patient && ranking.candidates.iter().any(is_full);
         search.refused.retain(|node| waits && Some(*node) == rejected_by);
         if search.cause == Cause::Silent {
-            // Silence was no refusal: it has one more round before it goes back.
+            // A timeout is not a refusal, so the replica gets one more round before it is handed back.
             search.cause = Cause::New;
         }
     }

@@ -1,4 +1,5 @@
-//! What an average replica of the cluster accounts for: the measure of a node's score.
+//! Computes the cluster's score scale: the contribution of an average replica, by which node scores are
+//! normalized.
 
 use std::collections::BTreeMap;
 
@@ -13,23 +14,23 @@ use crate::delay::Delay;
 use crate::score::DELAY_REFERENCE;
 use crate::usual::{Sums, Usual};
 
-/// Nodes between which delays are looked up for the mean: in a cluster with more, these stand for all.
+/// Maximum number of nodes sampled for the mean delay.
 const SAMPLED: usize = 32;
 
-/// What the replicas of an application ask for, wherever they are.
+/// The total demand of an application's replicas, independent of their nodes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Demand {
-    /// The replicas of each service, and the thousandths of cores that they ask for together.
+    /// For each service: the number of replicas and their total CPU request in millicores.
     services: Vec<(f64, f64)>,
-    /// The pairs of replicas that talk over each channel, and its limit.
+    /// For each channel: the number of communicating replica pairs and the delay limit.
     channels: Vec<(f64, Option<Micros>)>,
 }
 
-/// A replica, its application, and what it asks for.
+/// A replica, its application, and its resource requests.
 pub(super) type Asked<'a> = (&'a ReplicaId, &'a AppContext, &'a Resources);
 
 impl Demand {
-    /// Of the mandates of an application.
+    /// Sums the demand of an application's mandates.
     pub(super) fn of<'a>(mandates: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>) -> Self {
         Self::of_replicas(asked(mandates))
     }
@@ -41,7 +42,7 @@ impl Demand {
         for (replica, context, resources) in replicas {
             let (replicas, cores) = services.entry(&replica.service).or_default();
             (*replicas, *cores) = (*replicas + 1.0, *cores + resources.cpu.as_f64());
-            // All replicas of an application say the same of it, but for a while.
+            // All replicas of an application have the same channels, except briefly during an update.
             if known.replace(&context.channels) != Some(&context.channels) {
                 let inside = context.channels.iter().filter(|channel| channel.to_app.is_none());
                 channels.extend(inside.map(|channel| (channel.name.as_str(), channel)));
@@ -62,7 +63,7 @@ fn asked<'a>(
 }
 
 impl Lead {
-    /// Of the replicas that it is to run, and of those it is asked about.
+    /// Computes the score scale over this lead's mandates and the additional replicas in `also`.
     pub(super) fn usual<'a>(&'a self, also: impl Iterator<Item = Asked<'a>>) -> Usual {
         let mut sums = Sums::default();
         let there = || self.members.iter().filter(|(_, member)| !member.lost && member.reported.is_some());
@@ -80,7 +81,7 @@ impl Lead {
         let others = self.mandates.demands_at_rest().filter(|(app, _)| !is_changing(app));
         let mut all: Vec<(AppUid, &Demand)> =
             others.chain(changing.iter().map(|(app, demand)| (*app, demand))).collect();
-        // In one order, whoever rests: a sum of parts depends on it.
+        // Floating-point sums depend on order, so use the same order whichever mandates are at rest.
         all.sort_unstable_by_key(|(app, _)| *app);
         for (replicas, cores) in all.iter().flat_map(|(_, demand)| &demand.services) {
             sums.add_service(*replicas, *cores);
@@ -97,8 +98,8 @@ impl Lead {
     }
 }
 
-/// The mean one-way delay from a node to any, itself among them, in microseconds. One that nobody knows is as long as
-/// the longest that is, or as [`DELAY_REFERENCE`].
+/// Returns the mean one-way delay from a node to any node, including itself, in microseconds. An unknown
+/// delay counts as the longest known one, and at least as [`DELAY_REFERENCE`].
 #[allow(clippy::cast_precision_loss)]
 fn mean_delay(nodes: &[(NodeId, &Member)]) -> f64 {
     let sample: Vec<_> = nodes.iter().step_by(nodes.len().div_ceil(SAMPLED).max(1)).collect();

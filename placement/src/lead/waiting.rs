@@ -1,8 +1,9 @@
-//! Orders that had to wait until their records were on a majority.
+//! Revalidation of orders that the elector held back until a majority had stored the records before them.
 //!
-//! A lead goes on hearing and deciding meanwhile. An order of which it has changed its mind since must not leave: a
-//! copy that was to go because another one served may be the last one now, and an attempt may have been given up. None
-//! of these orders is owed to anybody: whoever waits for one asks again, and the lead repeats what it still wants.
+//! The lead keeps deciding while an order is held back, and an order that has become obsolete must not be
+//! sent. For example, a copy that was to stop because another one served may now be the last one, or an
+//! attempt may have been abandoned. Dropping an order is safe: a node that waits for one asks again, and the
+//! lead resends the orders it still wants.
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::ControlMessage;
@@ -14,7 +15,7 @@ use super::contact::Standing;
 use crate::attempt::Stage;
 
 impl Lead {
-    /// Whether an order given earlier is one that this lead would still give.
+    /// Returns `true` if this lead would still give `order` now.
     #[must_use]
     pub fn still_means(&self, now: BootTime, order: &ControlMessage) -> bool {
         let stage = |replica: &ReplicaId| self.mandates.get(replica).map(|m| m.stage).unwrap_or_default();

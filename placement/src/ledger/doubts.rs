@@ -1,8 +1,9 @@
-//! Journals that may not be this machine's alone: a copied disk, and the folder of a node that has joined anew.
+//! Handling of journals that may belong to another node: a cloned disk, or the data directory of a node that
+//! has rejoined under a new id.
 //!
-//! An agent that does not find its promised copies cannot tell a reboot from a copy of its disk whose original still runs
-//! them. So those that may run once only never start again under their tokens, and their end is claimed only when the lease
-//! of the earlier life is over. The lead then places them anew.
+//! An agent that does not find its committed copies cannot distinguish a reboot from running on a cloned disk
+//! whose original still runs them. So `fence` copies never restart under their old tokens, and the node
+//! reports them closed only after the lease of the earlier life has expired. The lead then places them again.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ use crate::lease::LeaseConfig;
 use crate::rules::Rule;
 
 impl Ledger {
-    /// Notes the copies that have vanished. Others that run prove nothing: an agent on the copied disk may have started them.
+    /// Marks the `fence` copies that have vanished. Other running copies do not rule out a clone: an agent on
+    /// the cloned disk may have started them.
     pub(super) fn note_vanished(&mut self, running: &[Workload]) {
         if self.former.is_some() || !Rule::EarlierLifeIsWaitedOut.holds() {
             return;
@@ -29,7 +31,8 @@ impl Ledger {
         }
     }
 
-    /// The first grant shows that the lead serves this life, and an earlier one no more.
+    /// Starts waiting out the earlier life at the first grant, which shows that the lead now grants leases to
+    /// this life and no longer to an earlier one.
     pub(super) fn begin_to_wait_out(&mut self, now: BootTime, granted: Micros, out: &mut Vec<LedgerOutput>) {
         if self.earlier_life_ends.is_none() && self.entries.values().any(|entry| entry.vanished) {
             let wait = LeaseConfig { duration: granted, ..self.config.lease }.wait_out();
@@ -50,8 +53,8 @@ impl Ledger {
         }
     }
 
-    /// Stops all that another member has promised in this journal. The node asks for no lease meanwhile, so the guard ends
-    /// them with that member's lease at the latest.
+    /// Stops all copies that another member committed in this journal. The node requests no lease meanwhile,
+    /// so at the latest the guard stops them when that member's lease expires.
     pub(super) fn disown(&mut self, out: &mut Vec<LedgerOutput>) {
         let Some((former, _)) = self.former else { return };
         out.push(LedgerOutput::Note(LedgerNote::Disowned(former)));
@@ -62,7 +65,7 @@ impl Ledger {
         self.reopen_if_empty(out);
     }
 
-    /// Begins this member's own journal once nothing of the other one's runs.
+    /// Starts this member's own journal once none of the former member's copies runs.
     pub(super) fn reopen_if_empty(&mut self, out: &mut Vec<LedgerOutput>) {
         if let Some((_, incarnation)) = self.former
             && self.entries.values().all(|entry| entry.slot.held.is_none())

@@ -1,5 +1,6 @@
-//! What copies leave for their next ones. A node says `Closed` only once the lead has it for good: after that the next
-//! copy may start anywhere. A lead that dies in between is followed by one that finds the copy being stopped, and asks.
+//! Checkpoint hand-over on the node. The node answers `Closed` only after the lead has persisted the copy's
+//! checkpoint, because the next copy may then start anywhere. If the lead dies in between, its successor
+//! finds the copy stopping and asks again.
 
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::{MemberId, ReplicaId};
@@ -10,7 +11,8 @@ use codeco_protocol::units::BootTime;
 use super::{Ledger, LedgerOutput, LedgerRecord, RuntimeFact};
 
 impl Ledger {
-    /// What `token` ran is proven to have ended and has left something: on disk, then told until it is taken.
+    /// Handles a copy that has ended and left a checkpoint. The reference is journalled, then sent until the
+    /// lead acknowledges it.
     pub(super) fn keep_left(
         &mut self,
         replica: &ReplicaId,
@@ -20,7 +22,7 @@ impl Ledger {
     ) {
         let Some(entry) = self.entries.get_mut(replica) else { return };
         if entry.slot.held == Some((token, HeldPhase::Committed)) {
-            // Somebody else has ended it: it will not run here again.
+            // The copy was stopped from outside, and will not run here again.
             entry.slot.held = Some((token, HeldPhase::Stopping));
             out.push(LedgerOutput::Journal(LedgerRecord::Stopping { replica: replica.clone(), token }));
         }
@@ -32,7 +34,7 @@ impl Ledger {
         }
     }
 
-    /// Tells a lead what copies have left: that of one replica, or of all.
+    /// Sends a lead the pending checkpoint of one replica, or of all replicas if `of` is `None`.
     pub(super) fn tell_left(&self, to: MemberId, of: Option<&ReplicaId>, out: &mut Vec<LedgerOutput>) {
         for (replica, entry) in self.entries.iter().filter(|(replica, _)| of.is_none_or(|of| of == *replica))
         {
@@ -43,7 +45,7 @@ impl Ledger {
         }
     }
 
-    /// The lead has it for good.
+    /// Handles the lead's acknowledgement that it has persisted a checkpoint.
     pub(super) fn handle_taken(
         &mut self,
         now: BootTime,
@@ -60,11 +62,13 @@ impl Ledger {
         }
         match self.entries.get_mut(replica).filter(|_| holds).and_then(|entry| entry.left.take()) {
             Some(_) => {
-                // Said again, it finds nothing to take: then the term must not be news.
+                // Raise the term now: a repeated acknowledgement finds no checkpoint, and must not be the
+                // first to raise it.
                 self.raise_term(term, out);
                 self.handle_runtime(now, replica, token, &RuntimeFact::Stopped, out);
             }
-            // Said before, and forgotten since: the present term refuses it anyway.
+            // The copy was closed earlier and has since been pruned. The current term refuses its token
+            // anyway.
             None if !holds => self.send_closed(from, replica, token, ClosedReason::AlreadyClosed, out),
             None => self.handle_close(from, term, replica, token, out),
         }

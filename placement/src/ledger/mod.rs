@@ -1,9 +1,9 @@
 //! A node's ledger: the only authority over its resources.
 //!
-//! Contract for the shell: feed inputs through [`Ledger::handle`]; carry out the outputs in order; every
-//! [`LedgerOutput::Journal`] must be on disk before any later output of the same or a later call is carried out.
-//! After a restart, [`Ledger::recover`] from the records, then feed [`LedgerInput::Listed`] with what the runtime
-//! still runs before anything else.
+//! Contract for the shell: feed inputs through [`Ledger::handle`] and carry out the outputs in order. Every
+//! [`LedgerOutput::Journal`] must be on disk before any later output of the same or a later call is carried
+//! out. After a restart, call [`Ledger::recover`] with the records. Then, before any other input, feed
+//! [`LedgerInput::Listed`] with the workloads that the runtime still runs.
 
 mod doubts;
 mod left;
@@ -29,12 +29,13 @@ use super::slot::Slot;
 
 pub use record::{LedgerRecord, Upkeep};
 
-/// Most replicas a node remembers, held or closed. Orders about more are not answered.
+/// Maximum number of replicas that a node remembers, held or closed. Orders for further replicas are not
+/// answered.
 pub const SLOTS_MAX: usize = 4_096;
-/// Leases within which a lead is told everything again, whatever it has answered to.
+/// The node resends its facts after this many leases, even if the lead has acknowledged them.
 const FACTS_EVERY_LEASES: u64 = 10;
 
-/// What does not change while the process lives.
+/// Settings that are fixed for the life of the process.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LedgerConfig {
     /// The node.
@@ -45,22 +46,22 @@ pub struct LedgerConfig {
     pub labels: Vec<(String, String)>,
     /// Power when idle and at full load.
     pub power: Option<(MilliWatts, MilliWatts)>,
-    /// What it declares about itself.
+    /// The traits that the node declares.
     pub traits: codeco_protocol::demands::NodeTraits,
-    /// How leases are counted.
+    /// Lease settings.
     pub lease: LeaseConfig,
-    /// Where the nonces of this life of the process start.
+    /// The first nonce of this life of the process.
     pub first_nonce: u64,
 }
 
-/// What the runtime reports of a replica.
+/// A copy's status, as reported by the runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum RuntimeFact {
     /// Its processes exist.
     Starting,
     /// It is ready.
     Ready,
-    /// It ended and stays so.
+    /// It has ended and will not be restarted.
     Finished,
     /// It cannot run now.
     Failed,
@@ -68,15 +69,15 @@ pub enum RuntimeFact {
     Fenced,
     /// It is proven not to run.
     Stopped,
-    /// The same, and it has left this for its next copy.
+    /// It is proven not to run, and has left this checkpoint for the next copy.
     Left(Reference),
-    /// Somebody else ends it, and it will not run here again.
+    /// It is being stopped from outside (evicted), and will not run here again.
     Leaving,
-    /// It is proven not to run, and what runs containers here will not have it: the text says why.
+    /// It is proven not to run, and the container runtime refuses it for the given reason.
     Rejected(String),
 }
 
-/// What a ledger is told.
+/// An input of a ledger.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LedgerInput {
     /// A control message of `from`, an authenticated member of this cluster.
@@ -86,109 +87,110 @@ pub enum LedgerInput {
         /// The message.
         message: ControlMessage,
     },
-    /// Which member leads the cluster, as configured or elected.
+    /// The cluster's current lead, as configured or elected.
     LeadIs(MemberId),
     /// Time has passed.
     Tick,
-    /// The node's size, and what others use of it.
+    /// The node's capacity, and the part used by foreign workloads.
     Capacity {
-        /// All there is.
+        /// The total capacity.
         capacity: Resources,
-        /// Used by others.
+        /// Resources used by workloads that CODECO does not manage.
         foreign: Resources,
     },
-    /// What keeps replicas away from the node.
+    /// The node's taints.
     Taints(Vec<Taint>),
     /// Measured round trips.
     RoundTrips(Vec<(MemberId, Micros)>),
-    /// Where the node is in the network.
+    /// The node's network coordinate.
     Coordinate(Coordinate),
-    /// Power when idle and at full load, as measured: it takes the place of what was declared.
+    /// Measured power when idle and at full load. It replaces the declared values.
     Power(MilliWatts, MilliWatts),
-    /// An operator keeps work away, has it moved away, or lets it come again.
+    /// An operator cordons, drains or uncordons the node.
     Upkeep(Upkeep),
-    /// What the runtime runs: once, after a start.
+    /// The workloads that the runtime runs. Fed once, after a start.
     Listed(Vec<Workload>),
-    /// The runtime reports.
+    /// A status report from the runtime.
     Runtime {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The copy's token.
         token: Token,
-        /// What.
+        /// The status.
         fact: RuntimeFact,
     },
 }
 
-/// What a ledger wants done, in this order.
+/// An effect for the shell to carry out, in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LedgerOutput {
-    /// On disk before anything that follows.
+    /// A record that must be on disk before any later output is carried out.
     Journal(LedgerRecord),
-    /// To a member.
+    /// A message to a member.
     Send {
-        /// Whom.
+        /// The receiver.
         to: MemberId,
-        /// What.
+        /// The message.
         message: ControlMessage,
     },
-    /// Start it; repeating is harmless.
+    /// Start the workload. Idempotent.
     Start(Workload),
-    /// Stop it and report [`RuntimeFact::Stopped`] when that is proven; repeating is harmless.
+    /// Stop the copy, and report [`RuntimeFact::Stopped`] once that is proven. Idempotent.
     Stop {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The copy's token.
         token: Token,
     },
-    /// Replicas that need a lease may run until then.
+    /// Replicas that need a lease may run until this time.
     LeaseUntil(BootTime),
-    /// Something people should see.
+    /// An event for operators.
     Note(LedgerNote),
 }
 
-/// Something people should see.
+/// An event for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LedgerNote {
     /// The slot table is full: an order was not answered.
     SlotsExhausted,
-    /// The runtime ran something the journal does not hold; it is being stopped.
+    /// The runtime runs a workload that is not in the journal; it is being stopped.
     UnknownWorkload(ReplicaId, Token),
-    /// This incarnation lost its journal; what still ran was taken over under its old token.
+    /// The node lost its journal, and took over a running copy under its old token.
     TakenOver(ReplicaId, Token),
     /// A lead of an older term gave an order.
     StaleOrder(Term),
-    /// Promised copies have vanished: they are placed anew after so long.
+    /// Committed copies have vanished. They are placed again after this delay.
     WaitsOutEarlierLife(Micros),
-    /// The journal is that member's: all that it promises is stopped.
+    /// The journal belongs to this other member, so all its copies are stopped.
     Disowned(NodeId),
     /// The lease has ended: replicas that need one are stopped until a lead answers.
     LeaseEnded,
-    /// An operator has cordoned, drained or opened the node.
+    /// An operator has cordoned, drained or uncordoned the node.
     Upkeep(Upkeep),
 }
 
-/// One replica with all that belongs to it.
+/// The ledger's state for one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Entry {
-    /// The rule.
+    /// The held and closed tokens, which decide whether an order is obeyed.
     pub slot: Slot,
-    /// What it takes while held.
+    /// The resources it occupies while held.
     pub resources: Resources,
-    /// When a reservation ends.
+    /// The expiry time of a reservation.
     pub expires: BootTime,
-    /// What to run, once committed.
+    /// The workload to run, once committed.
     pub spec: Option<WorkloadSpec>,
-    /// What the runtime says.
+    /// The phase reported by the runtime.
     pub run: RunPhase,
-    /// What it has left for its next copy: it has ended, and is closed once the lead has that.
+    /// The checkpoint left by the ended copy. The entry is closed once the lead has acknowledged it.
     pub left: Option<Reference>,
-    /// It may run on another machine that has the same journal.
+    /// True if the copy was not found at startup, and may be running on another machine with the same
+    /// journal.
     pub vanished: bool,
 }
 
 impl Entry {
-    /// A job has done its work: it takes no room any more, and never starts again under its token.
+    /// Returns `true` for a finished job, which occupies no resources and never restarts under its token.
     fn has_finished(&self) -> bool {
         self.run == RunPhase::Finished && self.spec.as_ref().is_some_and(WorkloadSpec::is_job)
     }
@@ -208,7 +210,7 @@ impl Default for Entry {
     }
 }
 
-/// See the module.
+/// The state machine that tracks a node's resources, copies and lease.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Ledger {
     config: LedgerConfig,
@@ -222,11 +224,11 @@ pub struct Ledger {
     round_trips: Vec<(MemberId, Micros)>,
     coordinate: Option<Coordinate>,
     lease: NodeLease,
-    /// How many things were said in this life.
+    /// Number of ordered reports sent in this life.
     said: u64,
-    /// Facts on their way to the lead, with the nonce of their request.
+    /// Facts sent to the lead and not yet acknowledged, with the nonce of their request.
     telling: Option<(u64, NodeFacts)>,
-    /// Facts the lead of this term has answered to, and since when.
+    /// Facts that the lead has acknowledged, with the term and time of the acknowledgement.
     told: Option<(Term, BootTime, NodeFacts)>,
     lease_ended_noted: bool,
     lead: Option<MemberId>,
@@ -236,18 +238,19 @@ pub struct Ledger {
     granted: Micros,
     /// End of the wait for copies that have vanished.
     earlier_life_ends: Option<BootTime>,
-    /// The other member whose journal this is, and the incarnation that begins when its copies have ended.
+    /// The other member that owns this journal, and the incarnation that starts once its copies have ended.
     former: Option<(NodeId, Incarnation)>,
 }
 
 impl Ledger {
     /// Feeds one input. Outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: LedgerInput, out: &mut Vec<LedgerOutput>) {
-        // A node that has shrunk keeps what it runs.
+        // A node whose capacity has shrunk keeps its copies, so it may already be overcommitted.
         let overdrawn = cfg!(debug_assertions) && !self.keeps_its_promises();
         match input {
             LedgerInput::Message { .. } if self.former.is_some() => {}
-            // An empty journal vouches for no end before its lead has noticed the new life.
+            // A new journal must not confirm the end of a copy before the lead has admitted the new
+            // incarnation.
             LedgerInput::Message { message: ControlMessage::Close { replica, .. }, .. }
                 if !self.admitted && !self.entries.contains_key(&replica) => {}
             LedgerInput::Message { from, message } => self.handle_message(now, from, message, out),
@@ -271,7 +274,7 @@ impl Ledger {
             LedgerInput::Upkeep(upkeep) => self.set_upkeep(now, upkeep, out),
             LedgerInput::Listed(running) => self.handle_listed(now, &running, out),
             LedgerInput::Runtime { replica, token, fact } => {
-                // Another member's copy has no next one in this cluster.
+                // The former member's copy has no successor in this cluster, so its checkpoint is dropped.
                 let is_void = self.former.is_some() && matches!(fact, RuntimeFact::Left(_));
                 let fact = if is_void { RuntimeFact::Stopped } else { fact };
                 self.handle_runtime(now, &replica, token, &fact, out);
@@ -281,7 +284,7 @@ impl Ledger {
         debug_assert!(overdrawn || self.keeps_its_promises(), "I1: never more promised than there is");
     }
 
-    /// On disk before it is told to anybody; the lead hears of it at once.
+    /// Journals the maintenance state, then reports it to the lead at once.
     fn set_upkeep(&mut self, now: BootTime, upkeep: Upkeep, out: &mut Vec<LedgerOutput>) {
         if self.upkeep != upkeep {
             self.upkeep = upkeep;
@@ -291,7 +294,7 @@ impl Ledger {
         }
     }
 
-    /// The lead hears of it at once: until then it sends what would not be taken.
+    /// Reports changed taints to the lead at once, so that it stops sending replicas that would be rejected.
     fn set_taints(&mut self, now: BootTime, taints: Vec<Taint>, out: &mut Vec<LedgerOutput>) {
         if self.taints != taints {
             self.taints = taints;
@@ -299,7 +302,7 @@ impl Ledger {
         }
     }
 
-    /// What an operator has said of this node.
+    /// The maintenance state set by an operator.
     #[must_use]
     pub fn upkeep(&self) -> Upkeep {
         self.upkeep
@@ -327,7 +330,7 @@ impl Ledger {
         }
     }
 
-    /// Asks three times within a lease, so that two lost answers cost nothing.
+    /// Requests a lease. It asks three times per lease, so that two lost answers do no harm.
     fn ask_for_lease(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
         self.next_ask = now + Micros(self.granted.0 / 3);
         let Some(lead) = self.lead.filter(|_| self.former.is_none()) else { return };
@@ -340,13 +343,13 @@ impl Ledger {
         self.tell_left(lead, None, out);
     }
 
-    /// The mark of the next thing said.
+    /// Returns the order stamp for the next report.
     fn tell(&mut self) -> Told {
         self.said += 1;
         Told { life: self.config.first_nonce, number: self.said }
     }
 
-    /// What the lead does not know of this node already; everything, now and then.
+    /// Returns the node's facts if the lead lacks them or a periodic resend is due.
     fn facts_to_tell(&mut self, now: BootTime, nonce: u64) -> Option<NodeFacts> {
         let facts = self.facts();
         let again = Micros(self.config.lease.duration.0.saturating_mul(FACTS_EVERY_LEASES));
@@ -361,7 +364,7 @@ impl Ledger {
         Some(facts)
     }
 
-    /// Ends what `token` holds: journalled, resources free.
+    /// Closes `token`, journals that, and frees its resources.
     fn end(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LedgerOutput>) {
         let Some(entry) = self.entries.get_mut(replica) else { return };
         if entry.slot.stopped(token) {
@@ -370,14 +373,15 @@ impl Ledger {
         }
     }
 
-    /// Forgets closed tokens that the present term refuses anyway.
+    /// Drops closed tokens that the current term refuses anyway.
     fn prune(&mut self) {
         let term = self.term;
         self.entries.retain(|_, entry| {
             if !entry.slot.is_worth_keeping(term) {
                 return false;
             }
-            // Also beside something held, or a recovered ledger would differ from the one that wrote its journal.
+            // Prune them in held slots too, or a recovered ledger would differ from the one that wrote the
+            // journal.
             entry.slot.closed = entry.slot.closed.filter(|closed| closed.term >= term);
             true
         });
@@ -391,7 +395,7 @@ impl Ledger {
         }
     }
 
-    /// The node's word about itself.
+    /// Returns the facts that the node reports about itself.
     #[must_use]
     pub fn facts(&self) -> NodeFacts {
         NodeFacts {
@@ -410,13 +414,13 @@ impl Ledger {
         }
     }
 
-    /// What is neither promised nor used by others.
+    /// Returns the resources that are neither held by copies nor used by foreign workloads.
     #[must_use]
     pub fn free(&self) -> Resources {
         self.capacity.minus(&self.foreign).minus(&self.promised())
     }
 
-    /// What is promised.
+    /// Returns the resources held by reservations and copies.
     #[must_use]
     pub fn promised(&self) -> Resources {
         self.entries.values().fold(Resources::default(), |sum, entry| {
@@ -427,13 +431,13 @@ impl Ledger {
         })
     }
 
-    /// I1, as far as this ledger is to blame: promises made fit what there was when they were made; foreign use
-    /// that grows later may exceed the rest.
+    /// Checks the ledger's part of invariant I1: allocations fit the capacity. Foreign use is ignored,
+    /// because it may grow after an allocation.
     fn keeps_its_promises(&self) -> bool {
         self.capacity == Resources::default() || self.promised().fits_in(&self.capacity)
     }
 
-    /// What is held, without specifications.
+    /// Returns the held reservations and copies, without specifications.
     #[must_use]
     pub fn held_briefs(&self) -> Vec<HeldBrief> {
         self.entries
@@ -445,8 +449,9 @@ impl Ledger {
             .collect()
     }
 
-    /// What is promised, with specifications. Whoever takes a copy over from this must count on its having run by the time
-    /// there is a next one: what it was told of is not fresh for that.
+    /// Returns the committed copies with their specifications. Their checkpoints are marked as not fresh,
+    /// because a lead that adopts a copy from this list must assume that it has run before its successor
+    /// starts.
     #[must_use]
     pub fn held(&self) -> Vec<Held> {
         self.held_briefs()
@@ -464,13 +469,13 @@ impl Ledger {
         self.entries.iter()
     }
 
-    /// The life of the journal.
+    /// The incarnation of the journal.
     #[must_use]
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
 
-    /// Whether a lead with a lease has admitted this incarnation.
+    /// Returns `true` if a lead with a valid lease has admitted this incarnation.
     #[must_use]
     pub fn is_admitted(&self) -> bool {
         self.admitted
@@ -482,13 +487,13 @@ impl Ledger {
         self.term
     }
 
-    /// When the lease ends.
+    /// The end of the node's lease.
     #[must_use]
     pub fn lease_until(&self) -> BootTime {
         self.lease.until()
     }
 
-    /// When [`LedgerInput::Tick`] is due next.
+    /// Returns the time at which the next [`LedgerInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self) -> BootTime {
         let expiry = self

@@ -1,4 +1,4 @@
-//! Orders of leads, and the answers.
+//! Handling of a lead's orders: fence, lease grant, reserve, commit and close.
 
 use codeco_protocol::ids::{Incarnation, MemberId, ReplicaId};
 use codeco_protocol::messages::{ClosedReason, ControlMessage, HeldPhase};
@@ -10,7 +10,8 @@ use codeco_protocol::workload::WorkloadSpec;
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, SLOTS_MAX, Upkeep};
 use crate::slot::Verdict;
 
-/// A shorter grant does not make a node ask more often.
+/// Lower bound on the lease duration that sets the request interval, so that a very short grant cannot cause
+/// a flood of requests.
 const ASKING_LEASE_MIN: Micros = Micros::from_millis(30);
 
 /// The term that an order is given under.
@@ -36,7 +37,7 @@ impl Ledger {
         if let Some(term) = term_of(&message)
             && !term.is_possible()
         {
-            // Obeyed, it would leave no room for any lead after it.
+            // Adopting such a high term would leave no term numbers for later leads.
             out.push(LedgerOutput::Note(LedgerNote::StaleOrder(term)));
             return;
         }
@@ -61,12 +62,13 @@ impl Ledger {
             ControlMessage::Taken { term, replica, token } => {
                 self.handle_taken(now, from, term, &replica, token, out);
             }
-            // Anything else is not for a ledger; the sender gains nothing by it.
+            // Other messages are not for a ledger and are ignored.
             _ => {}
         }
     }
 
-    /// A new lead takes office: obey, close what only its predecessor could have committed, report.
+    /// Handles a new lead's `Fence`: adopts its term, closes the reservations of older terms, and sends a
+    /// report.
     fn handle_fence(&mut self, now: BootTime, from: MemberId, term: Term, out: &mut Vec<LedgerOutput>) {
         if term.owner != from {
             out.push(LedgerOutput::Note(LedgerNote::StaleOrder(term)));
@@ -106,12 +108,14 @@ impl Ledger {
         revoke: Vec<(ReplicaId, Token)>,
         out: &mut Vec<LedgerOutput>,
     ) {
-        // A lead grants to nodes that have reported to its term, so a grant of another term is old, or a fault.
+        // A lead grants only to nodes that have reported in its term, so a grant of another term is stale or
+        // faulty.
         if term != self.term || self.lead != Some(from) {
             out.push(LedgerOutput::Note(LedgerNote::StaleOrder(term)));
             return;
         }
-        // What the lead has placed elsewhere meanwhile must never run under the new lease, so it goes first.
+        // Close revoked copies first: the lead has placed them elsewhere, so they must never run under the
+        // new lease.
         for (replica, token) in revoke {
             self.handle_close(from, term, &replica, token, out);
         }
@@ -134,7 +138,7 @@ impl Ledger {
         self.start_what_may_run(now, out);
     }
 
-    /// Whether an order to reserve or commit reaches the rule of its slot.
+    /// Returns `true` if a Reserve or Commit passes the checks that come before the slot's own rule.
     fn screen(
         &mut self,
         from: MemberId,
@@ -143,7 +147,8 @@ impl Ledger {
         token: Token,
         out: &mut Vec<LedgerOutput>,
     ) -> bool {
-        // What was taken over from the life that was meant is held under the same token, and must not be called closed.
+        // A copy taken over from the addressed incarnation is still held under the same token, and must not
+        // be reported closed.
         let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
         if incarnation != self.incarnation && held.is_none_or(|(held, _)| held != token) {
             self.send_closed(from, replica, token, ClosedReason::OtherIncarnation, out);
@@ -155,7 +160,8 @@ impl Ledger {
             return false;
         }
         if !self.admitted {
-            // Unanswered on purpose: before a lead with a valid lease has told the term, an answer could be wrong.
+            // Deliberately not answered: an answer could be wrong until a lead with a valid lease has
+            // announced the term.
             return false;
         }
         if !self.entries.contains_key(replica) && self.entries.len() >= SLOTS_MAX {
@@ -193,7 +199,7 @@ impl Ledger {
                     ..Entry::default()
                 };
                 self.raise_term(term, out);
-                // An attempt this one has replaced is closed for good, on disk too.
+                // The attempt that this one replaces is closed permanently, so journal that too.
                 if let Some((replaced, _)) = before.slot.held {
                     let record = LedgerRecord::Closed { replica: replica.clone(), token: replaced };
                     out.push(LedgerOutput::Journal(record));
@@ -245,8 +251,9 @@ impl Ledger {
         let entry = self.entries.entry(replica.clone()).or_default();
         let reserved = entry.slot.held == Some((token, HeldPhase::Reserved));
         if reserved && !spec.resources.fits_in(&entry.resources) {
-            // A commit for more than was reserved would promise what nobody checked. Unanswered: it is a fault. What is
-            // committed already is answered: a lead in doubt of it asks with the specification it would have by now.
+            // A Commit for more than was reserved would allocate unchecked resources. That is a fault and is
+            // not answered. An already committed token is still answered, because a lead that rechecks it
+            // sends its current specification.
             out.push(LedgerOutput::Note(LedgerNote::StaleOrder(token.term)));
             return;
         }
@@ -300,7 +307,8 @@ impl Ledger {
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
         let stop = (!entry.vanished).then(|| LedgerOutput::Stop { replica: replica.clone(), token });
-        // A node vouches only for the end of a copy that it holds: its disk may be an older clone of the one that does.
+        // A node confirms the end only of a copy that it holds, because its disk may be an older clone of the
+        // node that runs the copy.
         let holds = entry.slot.held.is_some_and(|(held, _)| held == token);
         let reason = if holds { ClosedReason::Stopped } else { ClosedReason::AlreadyClosed };
         match entry.slot.order_close(&mut term, order_term, token) {

@@ -1,4 +1,4 @@
-//! What a node writes down before it answers.
+//! The records that a node journals before it answers.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::checkpoint::Reference;
@@ -10,77 +10,79 @@ use codeco_protocol::workload::WorkloadSpec;
 /// One record of a node's journal. Variants are append-only: an older writer's records stay readable.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum LedgerRecord {
-    /// The journal begins: a new life of this node.
+    /// Starts a new incarnation of the journal.
     Opened {
         /// The node.
         node: NodeId,
         /// Its new incarnation.
         incarnation: Incarnation,
     },
-    /// A lead with a valid lease has told this incarnation its term: from now on it may promise.
+    /// A lead with a valid lease has announced its term to this incarnation, which may now accept
+    /// reservations.
     Admitted,
     /// A newer term is obeyed.
     Term(Term),
     /// Resources are set aside.
     Reserved {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The attempt's token.
         token: Token,
-        /// What it takes.
+        /// The reserved resources.
         resources: Resources,
     },
-    /// Promised.
+    /// The node has committed to run a copy.
     Committed {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The copy's token.
         token: Token,
-        /// What to run.
+        /// The workload to run.
         spec: WorkloadSpec,
     },
-    /// Asked to stop.
+    /// A copy is being stopped.
     Stopping {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The copy's token.
         token: Token,
     },
-    /// Not held, and never to be run.
+    /// A token is not held and will never run.
     Closed {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The closed token.
         token: Token,
     },
-    /// An operator keeps work away, has it moved away, or lets it come again.
+    /// An operator has cordoned, drained or uncordoned the node.
     Upkeep(Upkeep),
-    /// Ended as asked, and has left this: not closed before the lead has it.
+    /// A copy has stopped and left a checkpoint. It is not closed until the lead has acknowledged the
+    /// checkpoint.
     Left {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The copy's token.
         token: Token,
-        /// What it has left.
+        /// The checkpoint reference.
         reference: Reference,
     },
-    /// It has done what it was to do: a restart does not run it again. A further `Committed` takes that back.
+    /// A copy has finished its work and is not run again after a restart. A later `Committed` cancels this.
     Finished {
-        /// Which replica.
+        /// The replica.
         replica: ReplicaId,
-        /// Under which token.
+        /// The copy's token.
         token: Token,
     },
 }
 
-/// What an operator has said of a node.
+/// A node's maintenance state, set by an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Default)]
 pub enum Upkeep {
-    /// It takes work.
+    /// The node accepts new replicas.
     #[default]
     Open,
-    /// It keeps what it has, and takes nothing new.
+    /// The node keeps its copies and accepts no new ones.
     Cordoned,
-    /// It takes nothing new, and what it has is to move.
+    /// The node accepts no new copies, and its copies are to be moved away.
     Draining,
 }

@@ -1,4 +1,4 @@
-//! A ledger and its journal: restored from records, and written down anew as few.
+//! Recovery of a ledger from its journal, and compaction of the journal.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use crate::lease::NodeLease;
 use crate::slot::Slot;
 
 impl Ledger {
-    /// Restores a ledger from its journal. An empty journal begins the life `fresh`, which must be recorded:
-    /// outputs say what to write, and which reservations a restart has closed.
+    /// Restores a ledger from its journal. An empty journal starts the incarnation `fresh`. The returned
+    /// outputs journal that, and the closing of reservations that were open before the restart.
     #[must_use]
     pub fn recover(
         config: LedgerConfig,
@@ -79,7 +79,7 @@ impl Ledger {
                 entry.slot.held = Some((*token, HeldPhase::Committed));
                 entry.resources = spec.resources.clone();
                 entry.run = RunPhase::Waiting;
-                // It may have run before this start, for all that is known.
+                // The copy may have run before this restart, so its checkpoint is no longer fresh.
                 let spec = entry.spec.insert(spec.clone());
                 spec.outlive_checkpoint();
             }
@@ -117,7 +117,7 @@ impl Ledger {
         }
     }
 
-    /// A restart ends every reservation: its time was counted by a process that is gone.
+    /// Closes all reservations after a restart, because their timers were lost with the old process.
     fn close_uncommitted(&mut self, out: &mut Vec<LedgerOutput>) {
         let open: Vec<_> = self
             .entries
@@ -132,7 +132,7 @@ impl Ledger {
         }
     }
 
-    /// The records that stand for the present state: a compacted journal.
+    /// Returns the current state as a compacted journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<LedgerRecord> {
         let node = self.former.map_or(self.config.id, |(former, _)| former);

@@ -1,4 +1,4 @@
-//! What the runtime does, and what the ledger makes of it.
+//! Starting copies, and handling the runtime's reports about them.
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{ClosedReason, ControlMessage, HeldPhase, RunPhase};
@@ -8,11 +8,12 @@ use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, RuntimeFact, SLOTS_MAX};
 
-/// Jobs that finish within this span are told of together.
+/// Maximum delay before the room freed by a finished job is reported. Jobs that finish within it are reported
+/// together.
 const ROOM_TOLD_WITHIN: Micros = Micros::from_millis(100);
 
 impl Ledger {
-    /// Starts a promised replica if it may run and does not.
+    /// Starts a committed copy if it may run and is not running.
     pub(super) fn start(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LedgerOutput>) {
         let Some(entry) = self.entries.get(replica) else { return };
         let (Some((token, HeldPhase::Committed)), Some(spec)) = (entry.slot.held, &entry.spec) else {
@@ -24,7 +25,7 @@ impl Ledger {
         let workload = Workload { replica: replica.clone(), token, spec: spec.clone() };
         if let Some(entry) = self.entries.get_mut(replica) {
             entry.run = RunPhase::Starting;
-            // Whatever starts later under this token starts after this.
+            // Any later start under this token follows this run, so the checkpoint is no longer fresh.
             entry.spec.iter_mut().for_each(WorkloadSpec::outlive_checkpoint);
         }
         out.push(LedgerOutput::Start(workload));
@@ -42,7 +43,7 @@ impl Ledger {
         }
     }
 
-    /// What runs after a start of the process, set against what the journal promises.
+    /// Reconciles the workloads found running at startup with the journal.
     pub(super) fn handle_listed(&mut self, now: BootTime, running: &[Workload], out: &mut Vec<LedgerOutput>) {
         self.note_vanished(running);
         for workload in running {
@@ -55,7 +56,7 @@ impl Ledger {
                         entry.run = RunPhase::Starting;
                     }
                 }
-                // A stop was under way: it is asked for again below.
+                // The copy was being stopped; the stop is repeated below.
                 Some((held, HeldPhase::Stopping)) if held == token => {}
                 None if !self.admitted && self.entries.len() < SLOTS_MAX => self.take_over(workload, out),
                 _ => {
@@ -81,7 +82,8 @@ impl Ledger {
         self.start_what_may_run(now, out);
     }
 
-    /// A node that lost its journal still runs this: good work is kept, under the token it was started with.
+    /// Takes over a running copy after the node has lost its journal. The copy keeps the token it was started
+    /// with.
     fn take_over(&mut self, workload: &Workload, out: &mut Vec<LedgerOutput>) {
         let replica = workload.replica.clone();
         let entry = self.entries.entry(replica.clone()).or_default();
@@ -114,7 +116,8 @@ impl Ledger {
             self.keep_left(replica, token, reference, out);
             return;
         }
-        // The guard that has ended it with its lease is the one that ran it: this is no copied disk.
+        // This node's own guard stopped the copy when its lease expired, so it ran here and this disk is not
+        // a clone.
         if *fact == RuntimeFact::Fenced && std::mem::take(&mut entry.vanished) && phase == HeldPhase::Stopping
         {
             out.push(LedgerOutput::Stop { replica: replica.clone(), token });
@@ -123,7 +126,7 @@ impl Ledger {
             (RuntimeFact::Stopped | RuntimeFact::Rejected(_), HeldPhase::Stopping) => {
                 Some(ClosedReason::Stopped)
             }
-            // Waiting here for what will not come would leave it without a place.
+            // The runtime will never run it here, so close it and let the lead place it elsewhere.
             (RuntimeFact::Rejected(why), _) => Some(ClosedReason::Rejected(why.clone())),
             _ => None,
         };
@@ -140,7 +143,7 @@ impl Ledger {
         let before = entry.run;
         match (fact, phase) {
             (RuntimeFact::Rejected(_) | RuntimeFact::Left(_), _) => return,
-            // Its remains may go, such as its pod: its work stays done.
+            // A finished job stays finished, even if its pod is removed.
             _ if entry.has_finished() => return,
             (RuntimeFact::Leaving, _) => entry.run = RunPhase::Leaving,
             (RuntimeFact::Stopped | RuntimeFact::Fenced, _) => entry.run = RunPhase::Waiting,
@@ -154,7 +157,7 @@ impl Ledger {
             self.note_finished(replica, token, before, out);
         }
         if run == RunPhase::Finished {
-            // The lead is to hear of the room at once.
+            // Report the freed room to the lead promptly.
             self.next_ask = self.next_ask.min(now + ROOM_TOLD_WITHIN);
         }
         if let Some(lead) = self.lead {
@@ -162,11 +165,12 @@ impl Ledger {
             let message = ControlMessage::Status { replica: replica.clone(), token, run, told };
             out.push(LedgerOutput::Send { to: lead, message });
         }
-        // Stopped by an end of the lease that has been renewed meanwhile.
+        // Restart the copy if it was stopped by a lease expiry and the lease has since been renewed.
         self.start(now, replica, out);
     }
 
-    /// What has done its work must not do it again only because nobody remembers: its runtime forgets it with a reboot.
+    /// Journals that a copy has finished, or no longer has. The runtime forgets this on reboot, and finished
+    /// work must not run again.
     fn note_finished(
         &self,
         replica: &ReplicaId,
@@ -181,7 +185,7 @@ impl Ledger {
             (_, RunPhase::Finished) => LedgerRecord::Committed { replica, token, spec },
             _ => return,
         };
-        // What is being stopped never runs again.
+        // A stopping copy never runs again, so it needs no record.
         if slot.held == Some((token, HeldPhase::Committed)) {
             out.push(LedgerOutput::Journal(record));
         }

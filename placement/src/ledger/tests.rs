@@ -214,7 +214,7 @@ fn ledger_fence_replica_waits_for_a_lease_and_an_autonomous_one_does_not() {
     node.now = node.now + Micros::from_millis(500);
     assert_eq!(starts(&node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence))), 1);
     node.commit(1, token(1, 2), spec(100, PartitionPolicy::Autonomous));
-    // The process restarts long after the lease has ended, and its guard says so.
+    // The process restarts long after the lease has ended, and its guard reports that.
     node.now = node.now + Micros::from_secs(60);
     let out = node.restart();
     assert_eq!(starts(&out), 1, "only the autonomous one: {out:?}");
@@ -328,7 +328,7 @@ fn ledger_grant_asked_for_before_a_newer_term_does_not_count() {
     let mut node = Node::new();
     node.feed(LedgerInput::LeadIs(LEAD));
     let asked = node.ledger.lease_until();
-    // The request with nonce 1 left before the node heard of term 2.
+    // The request with nonce 1 was sent before the node learned of term 2.
     node.order(ControlMessage::Fence { term: Term { number: 2, owner: LEAD } });
     let term = Term { number: 2, owner: LEAD };
     let duration = config().lease.duration;
@@ -453,7 +453,7 @@ fn ledger_ordered_under_a_term_above_which_there_is_none_does_not_obey() {
         assert!(answers(&out).is_empty(), "{order:?}: {out:?}");
         assert_eq!(node.ledger.term(), term, "{order:?}");
     }
-    // A lead that had to rise above what somebody has said is obeyed.
+    // A lead that had to pick a term above the highest accepted hearsay term is still obeyed.
     let term = Term { number: Term::HEARSAY_MAX + 1, owner: LEAD };
     node.order(ControlMessage::Fence { term });
     assert_eq!(node.ledger.term(), term);
@@ -517,7 +517,7 @@ fn ledger_does_not_run_again_after_a_restart_what_has_done_its_work() {
         Ledger::recover(config(), &compacted, Incarnation(6)).0.held_briefs(),
         node.ledger.held_briefs()
     );
-    // Somebody has taken its remains away: its runtime starts it anew, and it has not finished yet.
+    // The finished pod was removed, so the runtime starts the copy again and it is no longer finished.
     assert_eq!(starts(&told(&mut node, RuntimeFact::Stopped)), 1);
     assert_eq!(starts(&node.restart()), 1);
 }

@@ -1,22 +1,22 @@
-//! How many pods of a kind each node has, kept up to date as pods come and go, so that no decision has to go through all
-//! pods.
+//! Per-node counts of the pods that match a filter. They are updated incrementally, so that no decision has
+//! to scan all pods.
 
 use std::collections::BTreeMap;
 
 use super::spec::{AffinityTerm, Labels, PodSelector, PodSpec};
 
-/// Most kinds counted that no pod of the cluster keeps alive by itself.
+/// Maximum number of cached filters. Counts for the anti-affinity terms of placed pods are kept separately.
 const KINDS_MAX: usize = 256;
 
-/// Pods that each of these selects.
+/// Matches the pods that all of its selectors select.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Kind {
     pub(super) each: Vec<PodSelector>,
-    /// Whether those count that are being ended.
+    /// True if terminating pods match too.
     pub(super) leaving: bool,
 }
 
-/// Pods of one kind, on each node and in all.
+/// Number of matching pods, per node and in total.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Count {
     pub(super) on_node: Vec<u32>,
@@ -45,7 +45,7 @@ pub(super) type Namespaces = BTreeMap<String, Labels>;
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     kinds: BTreeMap<Kind, Count>,
-    /// Pods that want to be away from others, by what they want.
+    /// Placed pods with a required anti-affinity term, counted by term.
     pub(super) guarded: BTreeMap<AffinityTerm, Count>,
     uses: u64,
 }
@@ -68,7 +68,7 @@ impl Kind {
 }
 
 impl Counts {
-    /// A pod comes to a node, or leaves it.
+    /// Updates the counts when a pod is added to or removed from a node.
     pub(super) fn change(&mut self, pod: &PodSpec, node: usize, comes: bool, namespaces: &Namespaces) {
         for (kind, count) in &mut self.kinds {
             if kind.selects(pod, namespaces) {
@@ -84,7 +84,7 @@ impl Counts {
         }
     }
 
-    /// How many pods of a kind there are, counted among `pods` if nobody has asked before.
+    /// Returns the counts for a filter, scanning `pods` if they are not cached.
     pub(super) fn of<'a>(
         &mut self,
         kind: &Kind,
@@ -109,7 +109,7 @@ impl Counts {
         count
     }
 
-    /// Labels of namespaces have changed: what was counted by them may be wrong.
+    /// Clears the cached counts, which may be wrong after a namespace's labels change.
     pub(super) fn forget(&mut self) {
         self.kinds.clear();
     }

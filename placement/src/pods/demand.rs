@@ -1,5 +1,5 @@
-//! Which nodes meet what a pod asks of a node by itself. Looked at once for all pods of a template, and again for nodes
-//! that have changed.
+//! Filters nodes by a pod's own requirements (labels, taints, volumes). Results are cached per pod template
+//! and recomputed only for nodes that have changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,31 +10,32 @@ use super::Node;
 use super::reason::Reason;
 use super::spec::{Demand, Effect, NodeSpec, NodeTerm, Taint};
 
-/// Most templates remembered; of more, those not seen for longest are looked at anew.
+/// Maximum number of cached templates; the least recently used one is evicted.
 const TEMPLATES_MAX: usize = 64;
 /// The taint that a cordoned node has, or will have soon.
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
-/// What a node is to pods of one template.
+/// The result of matching one node against a pod template.
 #[derive(Debug, Clone)]
 pub(super) struct View {
     pub(super) obstacle: Option<Reason>,
-    /// Whether it has the labels they want.
+    /// True if the node satisfies the template's selector and node affinity.
     pub(super) is_selected: bool,
-    /// Whether they tolerate its taints.
+    /// True if the template tolerates the node's taints.
     pub(super) is_tolerated: bool,
 }
 
-/// What nodes are to pods of one template.
+/// The results of matching all nodes against one pod template.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Fitness {
-    /// Nodes as of this change have been looked at.
+    /// Number of the last node change that these results include.
     seen: u64,
     used: u64,
-    /// Which have no obstacle.
+    /// For each node, true if it passes the filters.
     pub(super) clear: Vec<bool>,
     pub(super) views: Vec<View>,
-    /// How much each is liked, 0 to 1: by affinity, and by having no taint that the pod would rather avoid.
+    /// Two scores per node, from 0 to 1: for preferred affinity, and for having no untolerated
+    /// `PreferNoSchedule` taint.
     pub(super) liking: Vec<[f32; 2]>,
 }
 
@@ -45,7 +46,7 @@ pub(super) struct Templates {
 }
 
 impl Templates {
-    /// What the nodes are to pods with this demand. `changes` is the number of the last change of any node.
+    /// Returns the match results for `demand`. `changes` is the number of the last change of any node.
     pub(super) fn fitness(&mut self, demand: &Arc<Demand>, nodes: &[Node], changes: u64) -> Arc<Fitness> {
         self.uses += 1;
         if self.known.len() >= TEMPLATES_MAX && !self.known.contains_key(demand) {
@@ -80,7 +81,7 @@ impl Templates {
 }
 
 impl NodeTerm {
-    /// Whether a node is meant.
+    /// Returns `true` if the term matches the node.
     #[must_use]
     pub fn holds(&self, node: &NodeSpec) -> bool {
         let any = Selector::default();
@@ -95,13 +96,13 @@ impl Demand {
         self.tolerations.iter().any(|toleration| toleration.covers(taint))
     }
 
-    /// Whether the node has the labels the pod wants.
+    /// Returns `true` if the node satisfies the pod's selector and required node affinity.
     fn is_selected(&self, node: &NodeSpec) -> bool {
         self.selector.matches(|key| node.labels.get(key).map(String::as_str))
             && self.any_of.as_ref().is_none_or(|terms| terms.iter().any(|term| term.holds(node)))
     }
 
-    /// Whether the pod tolerates all taints that keep pods away.
+    /// Returns `true` if the pod tolerates all of the node's taints, other than `PreferNoSchedule` ones.
     fn is_tolerated(&self, node: &NodeSpec) -> bool {
         let away = |taint: &&Taint| taint.effect != Effect::PreferNoSchedule;
         node.taints.iter().filter(away).all(|taint| self.tolerates(taint))

@@ -1,18 +1,19 @@
-//! Places for pods that are not replicas of ours: what kube-scheduler does, with its rules and its words.
+//! A scheduler for foreign pods (pods that are not CODECO replicas), with the rules and messages of
+//! kube-scheduler.
 //!
-//! [`Scheduler`] knows the nodes of one cluster and all pods on them, and says which node a pod should get, or why there is
-//! none. It binds nothing and asks nobody: `node-agent/src/scheduler/` does.
+//! [`Scheduler`] tracks the nodes of one cluster and all pods on them. It chooses a node for a pod, or
+//! explains why none fits. It does no I/O: `node-agent/src/scheduler/` does the binding.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `mod` | the nodes, the pods on them, and the choice |
-//! | `spec` | what counts of nodes and pods |
-//! | `demand` | labels, taints, volumes: what a pod asks of a node by itself |
-//! | `counts`, `rules` | affinity, anti-affinity, spread: what pods ask of each other |
-//! | `queue` | whose turn it is |
-//! | `preempt` | whom to end for a more important pod |
-//! | `shadow` | what would have been, where another scheduler decides |
-//! | `reason` | why none fits |
+//! | `mod` | nodes, their pods, and the choice of a node |
+//! | `spec` | the fields of nodes and pods that affect scheduling |
+//! | `demand` | a pod's own requirements of a node: labels, taints, volumes |
+//! | `counts`, `rules` | rules between pods: affinity, anti-affinity, spread |
+//! | `queue` | order and back-off of pending pods |
+//! | `preempt` | choice of victims for a higher-priority pod |
+//! | `shadow` | comparison with another scheduler's decisions |
+//! | `reason` | reasons why no node fits |
 
 mod counts;
 mod demand;
@@ -41,7 +42,7 @@ pub use spec::{
 };
 use spec::{CPU, MEMORY, PODS};
 
-/// What the parts of a score are called, and how much each counts: as much as at kube-scheduler.
+/// Names and weights of the score's parts; the weights are those of kube-scheduler.
 const PARTS: [(&str, f32); 6] = [
     ("room", 1.0),
     ("balance", 1.0),
@@ -54,21 +55,21 @@ const PARTS: [(&str, f32); 6] = [
 #[derive(Debug)]
 struct Node {
     spec: NodeSpec,
-    /// Whether there is such a node. Pods may be heard of before their node is, and after.
+    /// True if the node exists. Its pods may be reported before it appears and after it is removed.
     is_known: bool,
-    /// Number of the last change of what is asked of a node by itself.
+    /// Number of the last change to the node's labels, taints or cordon.
     changed: u64,
     pods: BTreeSet<String>,
-    /// Of devices and the like.
+    /// Usage of other resources, such as devices.
     others_used: BTreeMap<String, u64>,
 }
 
-/// What decides for most pods, close together in memory.
+/// A node's common resources, which decide for most pods. Stored compactly for cache locality.
 #[derive(Debug, Default, Clone, Copy)]
 struct Room {
     allocatable: [u64; COMMON.len()],
     used: [u64; COMMON.len()],
-    /// One by what there is of each.
+    /// Reciprocal of each allocatable amount.
     per_unit: [f32; COMMON.len()],
 }
 
@@ -78,7 +79,7 @@ struct Placed {
     node: usize,
 }
 
-/// Room that is kept for a pod for which others are being ended.
+/// Resources reserved for a pod while its preemption victims terminate.
 #[derive(Debug)]
 struct Promise {
     node: usize,
@@ -86,26 +87,26 @@ struct Promise {
     wants: Amounts,
 }
 
-/// A node for a pod, and why this one.
+/// The node chosen for a pod, with its score.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Choice {
     /// The node.
     pub node: String,
-    /// How many would have done.
+    /// Number of feasible nodes.
     pub fitting: usize,
-    /// How many there are.
+    /// Total number of nodes.
     pub nodes: usize,
-    /// Parts of its score, 0 to 1 each, with their weights.
+    /// Parts of the score: name, value from 0 to 1, and weight.
     pub parts: Vec<(&'static str, f32, f32)>,
 }
 
-/// See the module.
+/// The nodes and pods of one cluster, and the logic that chooses a node for a pod.
 #[derive(Debug, Default)]
 pub struct Scheduler {
     nodes: Vec<Node>,
     rooms: Vec<Room>,
     by_name: BTreeMap<String, usize>,
-    /// Places of nodes that are gone.
+    /// Free indices in `nodes`, left by removed nodes.
     vacant: Vec<usize>,
     pods: BTreeMap<String, Placed>,
     promises: BTreeMap<String, Promise>,
@@ -116,14 +117,14 @@ pub struct Scheduler {
     templates: Templates,
     /// Number of the last change of any node.
     changes: u64,
-    /// Where to look first: equal nodes take turns.
+    /// Index at which the next search starts, so that equal nodes are chosen round-robin.
     turn: usize,
-    /// Full nodes first, so that others stay empty.
+    /// True for bin packing: prefer full nodes, so that others stay empty.
     packs: bool,
 }
 
 impl Scheduler {
-    /// A node is there, or has changed.
+    /// Adds or updates a node.
     pub fn set_node(&mut self, spec: NodeSpec) {
         let at = self.node_at(&spec.name);
         let (node, room) = (&mut self.nodes[at], &mut self.rooms[at]);
@@ -142,7 +143,7 @@ impl Scheduler {
         }
     }
 
-    /// A node is gone. Its pods count until they are gone too.
+    /// Removes a node. Its pods are still counted until they are removed too.
     pub fn remove_node(&mut self, name: &str) {
         let Some(at) = self.by_name.get(name).copied() else { return };
         self.changes += 1;
@@ -180,7 +181,7 @@ impl Scheduler {
         }
     }
 
-    /// A namespace is there, or its labels have changed.
+    /// Adds a namespace or updates its labels.
     pub fn set_namespace(&mut self, name: &str, labels: Labels) {
         if self.namespaces.get(name) != Some(&labels) {
             self.namespaces.insert(name.to_owned(), labels);
@@ -188,12 +189,12 @@ impl Scheduler {
         }
     }
 
-    /// How many pods may be ended at a time for others.
+    /// Sets the disruption budgets that preemption takes into account.
     pub fn set_budgets(&mut self, budgets: Vec<Budget>) {
         self.budgets = budgets;
     }
 
-    /// A pod is on a node, or is about to be.
+    /// Records that a pod is on a node, or is being bound to it.
     pub fn set_pod(&mut self, pod: Arc<PodSpec>, node: &str) {
         if let Some(known) = self.pods.get(&pod.uid) {
             if known.pod == pod && self.nodes[known.node].spec.name == node {
@@ -207,7 +208,7 @@ impl Scheduler {
         self.pods.insert(pod.uid.clone(), Placed { pod, node: at });
     }
 
-    /// A pod has ended, or did not get to its node.
+    /// Removes a pod that has ended or failed to bind.
     pub fn remove_pod(&mut self, uid: &str) {
         self.promises.remove(uid);
         let Some(Placed { pod, node }) = self.pods.remove(uid) else { return };
@@ -233,35 +234,35 @@ impl Scheduler {
         self.counts.change(pod, at, comes, &self.namespaces);
     }
 
-    /// Pods on nodes.
+    /// Returns the number of pods on nodes.
     #[must_use]
     pub fn pods(&self) -> usize {
         self.pods.len()
     }
 
-    /// Nodes there are.
+    /// Returns the number of nodes.
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.nodes.iter().filter(|node| node.is_known).count()
     }
 
-    /// Nodes with pods that could be elsewhere.
+    /// Returns the number of nodes that have a pod not pinned to them.
     #[must_use]
     pub fn nodes_in_use(&self) -> usize {
         let moves = |uid: &String| self.pods.get(uid).is_some_and(|placed| !placed.pod.is_pinned);
         self.nodes.iter().filter(|node| node.pods.iter().any(moves)).count()
     }
 
-    /// Whether a pod is on a node.
+    /// Returns `true` if the pod is on a node.
     #[must_use]
     pub fn has(&self, uid: &str) -> bool {
         self.pods.contains_key(uid)
     }
 
-    /// The node for a pod. It does not count there until [`Self::set_pod`] says so.
+    /// Chooses a node for a pod. The pod is not counted there until [`Self::set_pod`] is called.
     ///
     /// # Errors
-    /// Why none will do.
+    /// The reasons why no node fits.
     pub fn choose(&mut self, pod: &PodSpec) -> Result<Choice, Unfit> {
         let rules = self.rules(pod);
         let fitness = self.templates.fitness(&pod.demand, &self.nodes, self.changes);
@@ -295,7 +296,7 @@ impl Scheduler {
         Ok(Choice { node, fitting, nodes: self.nodes(), parts })
     }
 
-    /// What a node lacks for a pod; nothing, if the pod fits there.
+    /// Returns the reasons why a pod does not fit on `node`; empty if it fits.
     #[must_use]
     pub fn lacks(&mut self, pod: &PodSpec, node: &str) -> Vec<Reason> {
         let rules = self.rules(pod);
@@ -325,7 +326,7 @@ impl Scheduler {
         unfit
     }
 
-    /// All shortages of a node, or the first thing else that is wrong with it.
+    /// Returns all resource shortages of a node, or else the first other filter reason.
     fn obstacles(&mut self, pod: &PodSpec, at: usize, rules: &Rules) -> Vec<Reason> {
         let fitness = self.templates.fitness(&pod.demand, &self.nodes, self.changes);
         let own = fitness.views[at].obstacle.clone();
@@ -344,7 +345,7 @@ impl Scheduler {
         self.shortages(pod, at).into_iter().next()
     }
 
-    /// What there is too little of: ports, or resources.
+    /// Returns the node's port conflicts or resource shortages for a pod.
     fn shortages(&self, pod: &PodSpec, at: usize) -> Vec<Reason> {
         let (node, room) = (&self.nodes[at], &self.rooms[at]);
         let there = || node.pods.iter().filter_map(|uid| Some(&self.pods.get(uid)?.pod));
@@ -373,7 +374,7 @@ impl Scheduler {
         short
     }
 
-    /// What is kept on a node for pods at least as important.
+    /// Returns the resources reserved on a node for nominated pods of equal or higher priority.
     fn kept(&self, pod: &PodSpec, at: usize) -> Amounts {
         let mut kept = Amounts::default();
         for (uid, promise) in &self.promises {
@@ -396,7 +397,7 @@ impl Scheduler {
         let share = |which: usize| room.share(which, pod.wants.common[which]);
         let (cpu, memory, pods) = (share(CPU), share(MEMORY), share(PODS));
         let used = (cpu + memory + pods) / 3.0;
-        // Whoever packs wants nodes full, of whatever it is.
+        // Bin packing prefers full nodes and ignores the balance between resources.
         let (free, balance) = if self.packs { (used, 0.0) } else { (1.0 - used, 1.0 - (cpu - memory).abs()) };
         let [spread, neighbours] = if rules.is_empty() { [0.0; 2] } else { rules.liking(at) };
         [free, balance, liking[0], liking[1], spread, neighbours]
@@ -404,13 +405,13 @@ impl Scheduler {
 }
 
 impl Room {
-    /// Whether there is enough. Who asks for none of something may come also where too much of it was given out.
+    /// Returns `true` if the requests fit. A request of zero fits even if that resource is overcommitted.
     fn takes(&self, wants: &[u64; COMMON.len()]) -> bool {
         (0..COMMON.len())
             .all(|which| wants[which] == 0 || self.used[which] + wants[which] <= self.allocatable[which])
     }
 
-    /// Which part is used with so much more.
+    /// Returns the share of resource `which` in use after adding `more`.
     #[allow(clippy::cast_precision_loss)]
     fn share(&self, which: usize, more: u64) -> f32 {
         ((self.used[which] + more) as f32 * self.per_unit[which]).min(1.0)

@@ -1,4 +1,4 @@
-//! Whom to end for a more important pod: as few and as unimportant ones as will do.
+//! Preemption: chooses the fewest and lowest-priority victims that make room for a higher-priority pod.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -9,21 +9,21 @@ use super::reason::Reason;
 use super::spec::PodSpec;
 use super::{Promise, Scheduler};
 
-/// Most nodes on which it is worked out who would have to go.
+/// Maximum number of candidate nodes compared.
 const CANDIDATES_MAX: usize = 100;
 
-/// How many pods of a kind may be away at a time, as a `PodDisruptionBudget` says.
+/// A `PodDisruptionBudget`: limits the number of matching pods that may be disrupted at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Budget {
-    /// Its namespace.
+    /// The budget's namespace.
     pub namespace: String,
-    /// Which pods.
+    /// The pods that the budget covers.
     pub pods: Selector,
-    /// How many more may go now.
+    /// Number of further disruptions allowed now.
     pub left: u32,
 }
 
-/// Pods to be ended on a node, so that another one fits there.
+/// Pods to evict from a node so that another pod fits there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Eviction {
     /// The node.
@@ -32,12 +32,13 @@ pub struct Eviction {
     pub victims: Vec<Arc<PodSpec>>,
 }
 
-/// How much harm it does: budgets broken, the most important victim, the sum of what they count for, their number, and
-/// how long the first has run.
+/// The cost of an eviction, compared in this order: violated budgets, the highest victim priority, the sum of
+/// the victims' priorities, their number, and the running time of the highest-priority victim.
 type Harm = (usize, i32, i64, usize, Reverse<i64>);
 
 impl Scheduler {
-    /// Whom to end for a pod that fits nowhere. What they leave is kept for it from then on, until it is placed or gone.
+    /// Chooses victims for a pod that fits nowhere. The freed resources are reserved for the pod until it is
+    /// placed or removed.
     pub fn make_room(&mut self, pod: &PodSpec) -> Option<Eviction> {
         if !pod.preempts {
             return None;
@@ -61,7 +62,7 @@ impl Scheduler {
         Some(Eviction { node: self.nodes[at].spec.name.clone(), victims })
     }
 
-    /// The pod will not take the place that was kept for it.
+    /// Releases the resources reserved for a pod.
     pub fn drop_promise(&mut self, uid: &str) {
         self.promises.remove(uid);
     }
@@ -74,13 +75,14 @@ impl Scheduler {
         if !node.is_known || lesser.is_empty() {
             return None;
         }
-        // What is wrong with the node itself no eviction mends.
+        // Evictions cannot help if the node itself is unsuitable.
         let fitness = self.templates.fitness(&pod.demand, &self.nodes, self.changes);
         if fitness.views[at].obstacle.is_some() {
             return None;
         }
         let name = node.spec.name.clone();
-        // Who breaks a budget is asked to stay first, then the more important, then those that have run for longer.
+        // Try to spare pods in this order: those that would violate a budget, then by higher priority, then
+        // by longer running time.
         let broken = self.breaks_budget(&lesser);
         lesser.sort_by_key(|other| (!broken.contains(&other.uid), Reverse(other.priority), other.since));
         lesser.iter().for_each(|other| self.remove_pod(&other.uid));
@@ -96,7 +98,7 @@ impl Scheduler {
         victims.iter().for_each(|other| self.set_pod(Arc::clone(other), &name));
         let first = victims.iter().max_by_key(|other| (other.priority, Reverse(other.since)))?;
         let broken = victims.iter().filter(|other| broken.contains(&other.uid)).count();
-        // Counted from the lowest there is, so that two small ones count for more than one.
+        // Offset each priority from the lowest possible, so that two low-priority victims cost more than one.
         let sum = victims.iter().map(|other| i64::from(other.priority) - i64::from(i32::MIN)).sum();
         let harm = (broken, first.priority, sum, victims.len(), Reverse(first.since));
         Some((harm, victims))
@@ -107,7 +109,7 @@ impl Scheduler {
         self.obstacles(pod, at, &rules).is_empty()
     }
 
-    /// Those of some pods for whose end there is no budget left.
+    /// Returns the uids of those `pods` whose eviction would violate a budget.
     fn breaks_budget(&self, pods: &[Arc<PodSpec>]) -> Vec<String> {
         let mut left: Vec<u32> = self.budgets.iter().map(|budget| budget.left).collect();
         let mut broken = Vec::new();
@@ -127,7 +129,7 @@ impl Scheduler {
 }
 
 impl Reason {
-    /// Whether ending other pods may help.
+    /// Returns `true` if evicting other pods may remove this reason.
     #[must_use]
     pub fn may_pass(&self) -> bool {
         !matches!(self, Self::Unschedulable | Self::Taint | Self::Affinity | Self::Volume | Self::SpreadLabel)

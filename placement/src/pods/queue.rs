@@ -1,4 +1,4 @@
-//! Pods that wait for a node: the most important first, then those that have waited longest.
+//! The queue of pending pods, ordered by priority and then by arrival.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,11 +8,11 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::spec::PodSpec;
 
-/// A pod that fits nowhere is looked at again after so long at first, then twice as long each time,
+/// Initial back-off of an unschedulable pod; doubles with each failure.
 const PAUSE_FIRST: Micros = Micros::from_secs(1);
-/// up to this,
+/// Maximum back-off.
 const PAUSE_MAX: Micros = Micros::from_secs(10);
-/// if anything has changed that may help; otherwise after this.
+/// Time after which an unschedulable pod is retried even if nothing in the cluster has changed.
 const PAUSE_CALM: Micros = Micros::from_secs(300);
 
 #[derive(Debug)]
@@ -20,19 +20,19 @@ struct Entry {
     pod: Arc<PodSpec>,
     arrived: u64,
     refusals: u32,
-    /// Not to be looked at before; `None` if it is its turn.
+    /// The pod's back-off; `None` if it is ready to be scheduled.
     rests: Option<Rest>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Rest {
-    /// If something has changed.
+    /// Retry time if the cluster has changed.
     until: BootTime,
-    /// In any case.
+    /// Retry time if it has not.
     at_most: BootTime,
 }
 
-/// See the module.
+/// A priority queue of pending pods, with back-off.
 #[derive(Debug, Default)]
 pub struct Queue {
     pods: BTreeMap<String, Entry>,
@@ -42,7 +42,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// A pod waits. One that waits already keeps its turn, unless it has changed.
+    /// Adds a pod. An unchanged pod that is already queued keeps its state; a changed one loses its back-off.
     pub fn push(&mut self, pod: Arc<PodSpec>) {
         let arrived = match self.pods.get(&pod.uid) {
             Some(known) if known.pod == pod => return,
@@ -58,7 +58,7 @@ impl Queue {
         self.pods.insert(uid, Entry { pod, arrived, refusals: 0, rests: None });
     }
 
-    /// A pod waits no longer.
+    /// Removes a pod.
     pub fn remove(&mut self, uid: &str) {
         let Some(entry) = self.pods.remove(uid) else { return };
         match entry.rests {
@@ -72,7 +72,8 @@ impl Queue {
         }
     }
 
-    /// The pod whose turn it is. It goes on waiting until [`Self::remove`] or [`Self::refuse`].
+    /// Returns the next pod to schedule. It stays first in the queue until [`Self::remove`] or
+    /// [`Self::refuse`].
     pub fn next(&mut self, now: BootTime) -> Option<Arc<PodSpec>> {
         while let Some((_, uid)) = self.resting.first().filter(|(until, _)| *until <= now).cloned() {
             self.resting.pop_first();
@@ -85,12 +86,12 @@ impl Queue {
         self.pods.get(uid).map(|entry| Arc::clone(&entry.pod))
     }
 
-    /// There was no node for a pod. It is looked at again once something has changed, but not at once.
+    /// Marks a pod as unschedulable. It is retried once the cluster has changed and its back-off is over.
     pub fn refuse(&mut self, uid: &str, now: BootTime) {
         self.rest(uid, now, PAUSE_CALM);
     }
 
-    /// A pod was not taken by the node chosen. It is looked at again in any case.
+    /// Backs off a pod that its chosen node rejected. It is retried even if nothing changes.
     pub fn postpone(&mut self, uid: &str, now: BootTime) {
         self.rest(uid, now, Micros(0));
     }
@@ -105,7 +106,8 @@ impl Queue {
         self.resting.insert((rest.at_most, uid.to_owned()));
     }
 
-    /// Something has changed that may help: those that were refused are looked at again once their pause is over.
+    /// Signals a cluster change that may help: unschedulable pods are retried as soon as their back-off is
+    /// over.
     pub fn stir(&mut self) {
         let resting = std::mem::take(&mut self.resting);
         let until = |(at, uid): (BootTime, String)| {
@@ -115,19 +117,19 @@ impl Queue {
         self.resting = resting.into_iter().map(until).collect();
     }
 
-    /// When the next pod has rested.
+    /// Returns the time at which the next back-off ends.
     #[must_use]
     pub fn wakes(&self) -> Option<BootTime> {
         self.resting.first().map(|(until, _)| *until)
     }
 
-    /// Pods that wait.
+    /// Returns the number of queued pods.
     #[must_use]
     pub fn len(&self) -> usize {
         self.pods.len()
     }
 
-    /// Whether none waits.
+    /// Returns `true` if no pod is queued.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.pods.is_empty()

@@ -1,42 +1,44 @@
-//! Why a pod fits on no node, in the words of kube-scheduler, which people and their tools know.
+//! Reasons why a pod fits on no node, worded as by kube-scheduler because users and their tools know those
+//! messages.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::spec::{COMMON, PODS};
 
-/// What one node lacks. In the order in which they are looked at: the first counts, shortages together.
+/// The reason why one node is rejected. Variants are in the order of checking; only the first is reported,
+/// except that all shortages are.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// Cordoned.
+    /// The node is cordoned.
     Unschedulable,
-    /// A taint.
+    /// The node has an untolerated taint.
     Taint,
-    /// The pod's selector or affinity.
+    /// The node does not match the pod's selector or node affinity.
     Affinity,
-    /// A port of the node is taken.
+    /// A requested host port is in use.
     Ports,
-    /// Too little of one of [`COMMON`].
+    /// The node has too little of a resource in [`COMMON`], given by index.
     Common(usize),
-    /// Too little of something else.
+    /// The node has too little of another resource, given by name.
     Other(String),
-    /// Another pod has a volume that only one may have.
+    /// Another pod uses a `ReadWriteOncePod` volume of this pod.
     ClaimInUse,
-    /// A volume cannot be reached from there.
+    /// A volume is not accessible from the node.
     Volume,
-    /// It has no label by which pods are spread.
+    /// The node lacks the label of a topology spread constraint.
     SpreadLabel,
-    /// Too many of the pods are there already.
+    /// A topology spread constraint would be violated.
     Spread,
-    /// Pods that must be near are not.
+    /// The pod's required pod affinity is not satisfied.
     Near,
-    /// Pods that must not be near are.
+    /// The pod's required anti-affinity is not satisfied.
     Apart,
-    /// Pods there want to be away from this one.
+    /// An existing pod's anti-affinity rejects this pod.
     Unwelcome,
-    /// Whoever asks rules it out.
+    /// The caller has excluded the node.
     Excluded,
-    /// It is too far from the other end of a channel, or nobody knows how far.
+    /// The node is too far from the other end of a channel, or the delay is unknown.
     Far,
 }
 
@@ -69,12 +71,12 @@ impl fmt::Display for Reason {
     }
 }
 
-/// Why no node will do.
+/// The reasons why no node fits a pod.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Unfit {
-    /// All nodes there are.
+    /// Total number of nodes.
     pub nodes: usize,
-    /// How many lack what.
+    /// Number of nodes rejected for each reason.
     pub reasons: BTreeMap<Reason, usize>,
 }
 

@@ -1,4 +1,5 @@
-//! What a pod and those that are there already ask of each other, worked out for one decision.
+//! Affinity, anti-affinity and spread rules between a pod and the existing pods, precomputed for one
+//! decision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +10,12 @@ use super::demand::Fitness;
 use super::reason::Reason;
 use super::spec::{AffinityTerm, PodSelector, PodSpec, Spread};
 
-/// Most labels whose places are remembered.
+/// Maximum number of cached topologies.
 const TOPOLOGIES_MAX: usize = 64;
-/// The place of a node that has no such label.
+/// Domain index of a node that lacks the topology label.
 const NOWHERE: u32 = u32::MAX;
 
-/// Nodes put together by the value of a label.
+/// Nodes grouped into topology domains by the value of a label.
 #[derive(Debug, Default)]
 pub(super) struct Topology {
     seen: u64,
@@ -56,7 +57,7 @@ impl Topologies {
     }
 }
 
-/// Places where there are certain pods.
+/// The topology domains that contain a matching pod.
 #[derive(Debug)]
 struct Places {
     topology: Arc<Topology>,
@@ -79,33 +80,33 @@ impl Places {
     }
 }
 
-/// How evenly pods are spread now.
+/// The current distribution of the pods of one spread constraint.
 #[derive(Debug)]
 struct Evenness {
     topology: Arc<Topology>,
     on_place: Vec<u32>,
-    /// With one more, no place may have more than this.
+    /// A domain with more pods than this cannot take the new pod.
     most: u32,
-    /// Pods of the fullest place.
+    /// Number of pods in the fullest domain.
     fullest: u32,
 }
 
-/// See the module.
+/// The inter-pod rules that apply to one pod.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
     near: Vec<Places>,
-    /// The pod is the first of those that must be near each other: any place will do.
+    /// True if the pod is the first to match its own affinity terms, so that any domain will do.
     is_first: bool,
     apart: Vec<Places>,
     unwelcome: Vec<Places>,
     spread: Vec<Evenness>,
     liked_spread: Vec<Evenness>,
     liked: Vec<(f32, Places)>,
-    /// Another pod, wherever it is, has a volume that only one may have.
+    /// True if another pod, on any node, uses a `ReadWriteOncePod` volume of this pod.
     pub(super) claim_in_use: bool,
 }
 
-/// What rules are made from.
+/// The scheduler state from which rules are computed.
 pub(super) struct Sources<'a, I> {
     pub(super) nodes: &'a [Node],
     pub(super) changes: u64,
@@ -147,7 +148,7 @@ impl Rules {
             rules.liked.push((*weight as f32 / 100.0, Places::new(by(&term.topology), count)));
         }
         if !pod.near.is_empty() {
-            // Only pods that all terms mean count for any of them.
+            // A pod counts only if it matches all the terms.
             let kind = Kind { each: pod.near.iter().map(|term| term.pods.clone()).collect(), leaving: true };
             let count = counts.of(&kind, pods.clone(), namespaces);
             rules.near = pod.near.iter().map(|term| Places::new(by(&term.topology), count)).collect();
@@ -180,7 +181,7 @@ impl Rules {
         rules
     }
 
-    /// What keeps the pod away from a node.
+    /// Returns the first rule that keeps the pod off a node.
     pub(super) fn obstacle(&self, node: usize) -> Option<Reason> {
         if self.claim_in_use {
             return Some(Reason::ClaimInUse);
@@ -204,7 +205,7 @@ impl Rules {
         }
     }
 
-    /// How much a node is liked for what runs around it, 0 to 1: for being spread, and for its neighbours.
+    /// Returns a node's scores, 0 to 1, for preferred spread and for preferred pod affinity.
     #[allow(clippy::cast_precision_loss)]
     pub(super) fn liking(&self, node: usize) -> [f32; 2] {
         let mut likings = [0.0; 2];
@@ -220,7 +221,7 @@ impl Rules {
         likings
     }
 
-    /// Whether a place depends on what runs elsewhere.
+    /// Returns `true` if no rule depends on other pods.
     pub(super) fn is_empty(&self) -> bool {
         !self.claim_in_use
             && self.near.is_empty()
@@ -259,7 +260,7 @@ impl Evenness {
         let places = exists.iter().filter(|exists| **exists).count();
         let fewest =
             on_place.iter().zip(&exists).filter(|(_, exists)| **exists).map(|(count, _)| *count).min();
-        // Without a place that counts nothing can be uneven.
+        // With no eligible domain there is no skew.
         let fewest = if places < spread.places_min as usize { 0 } else { fewest.unwrap_or(u32::MAX) };
         let most = fewest.saturating_add(spread.skew).saturating_sub(u32::from(is_one));
         let fullest = on_place.iter().copied().max().unwrap_or(0);

@@ -1,7 +1,8 @@
-//! What we would have done with pods that another scheduler places. Nothing of it happens.
+//! Shadow mode: compares another scheduler's decisions with those that CODECO would make, without acting.
 //!
-//! Two pictures are kept of one cluster: the true one, in which each of the other's decisions is judged, and one in which
-//! ours had been followed, closely packed, which tells what that would have saved.
+//! It uses two models of the cluster. Each decision of the other scheduler is checked against the real state.
+//! A second, hypothetical state follows CODECO's decisions with bin packing, and shows how many nodes that
+//! would save.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,14 +12,14 @@ use codeco_protocol::api::{Dissent, ShadowReport};
 use super::Scheduler;
 use super::spec::{NodeSpec, PodSpec};
 
-/// Most disagreements kept to be read; all are counted.
+/// Maximum number of disagreements stored for display; all are counted.
 const DISSENTS_MAX: usize = 16;
 
-/// See the module.
+/// The hypothetical cluster state, and the results of the comparison.
 #[derive(Debug)]
 pub struct Shadow {
     ours: Scheduler,
-    /// Pods judged, by uid, and whether the other scheduler had found no place for them.
+    /// Compared pods by uid; `true` if the other scheduler found no node for the pod.
     judged: BTreeMap<String, bool>,
     dissents: VecDeque<Dissent>,
     report: ShadowReport,
@@ -33,17 +34,17 @@ impl Default for Shadow {
 }
 
 impl Shadow {
-    /// A node is there, or has changed.
+    /// Adds or updates a node.
     pub fn set_node(&mut self, node: NodeSpec) {
         self.ours.set_node(node);
     }
 
-    /// A node is gone.
+    /// Removes a node.
     pub fn remove_node(&mut self, name: &str) {
         self.ours.remove_node(name);
     }
 
-    /// The other scheduler has found no node for a pod, for these reasons.
+    /// Records that the other scheduler found no node for a pod, for the given reasons.
     pub fn refused(&mut self, truth: &mut Scheduler, pod: &PodSpec, reasons: &str) {
         if self.judged.insert(pod.uid.clone(), true) == Some(true) {
             return;
@@ -55,7 +56,7 @@ impl Shadow {
             }
             Err(unfit) => {
                 self.report.refused_by_both += 1;
-                // What follows is about preemption.
+                // Compare only the prefix: the rest of the message is about preemption.
                 if !reasons.starts_with(&unfit.to_string()) {
                     self.report.other_reasons += 1;
                     self.dissent(pod, format!("nowhere: {reasons}"), format!("nowhere: {unfit}"));
@@ -64,13 +65,14 @@ impl Shadow {
         }
     }
 
-    /// A pod is on a node. To be said before the true picture hears of it; `is_new` if it came there just now.
+    /// Records that a pod is on a node. Must be called before the pod is added to `truth`. `is_new` is true
+    /// if it was just bound.
     pub fn placed(&mut self, truth: &mut Scheduler, pod: &Arc<PodSpec>, node: &str, is_new: bool) {
         if self.ours.has(&pod.uid) {
             return;
         }
         if !is_new || pod.is_pinned {
-            // As it was found, or as it cannot be otherwise.
+            // A pod that was already there, or is pinned to its node, stays where it is.
             self.ours.set_pod(Arc::clone(pod), node);
             return;
         }
@@ -91,7 +93,7 @@ impl Shadow {
         self.ours.set_pod(Arc::clone(pod), &packed);
     }
 
-    /// A pod has ended.
+    /// Removes a pod that has ended.
     pub fn gone(&mut self, uid: &str) {
         self.judged.remove(uid);
         self.ours.remove_pod(uid);
@@ -104,7 +106,7 @@ impl Shadow {
         self.dissents.push_back(Dissent { pod: format!("{}/{}", pod.namespace, pod.name), theirs, ours });
     }
 
-    /// What there is to tell, beside the true picture.
+    /// Returns the report of the comparison with the real state.
     #[must_use]
     pub fn report(&self, truth: &Scheduler) -> ShadowReport {
         ShadowReport {

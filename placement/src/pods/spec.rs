@@ -1,4 +1,4 @@
-//! What counts of a node and of a pod, free of Kubernetes' own types.
+//! The fields of nodes and pods that affect scheduling, independent of Kubernetes' API types.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use codeco_protocol::api::Selector;
 /// Labels of an object.
 pub type Labels = BTreeMap<String, String>;
 
-/// Resources every node has, by their names in Kubernetes: millicores, bytes, bytes, pods.
+/// Kubernetes names of the resources that every node has. Their units are millicores, bytes, bytes and pods.
 pub const COMMON: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
 pub(super) const CPU: usize = 0;
 pub(super) const MEMORY: usize = 1;
@@ -17,14 +17,14 @@ pub(super) const PODS: usize = 3;
 /// An amount of each resource.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Amounts {
-    /// Of [`COMMON`], in its order.
+    /// Amounts of the resources in [`COMMON`], in that order.
     pub common: [u64; COMMON.len()],
-    /// Of devices, huge pages and the like, by name, in whole units.
+    /// Amounts of other resources (devices, huge pages), by name, in whole units.
     pub others: BTreeMap<String, u64>,
 }
 
 impl Amounts {
-    /// Adds those of another.
+    /// Adds `more` to each resource.
     pub fn add(&mut self, more: &Self) {
         self.common.iter_mut().zip(more.common).for_each(|(sum, more)| *sum = sum.saturating_add(more));
         for (name, more) in &more.others {
@@ -33,7 +33,7 @@ impl Amounts {
         }
     }
 
-    /// Takes those of another away, which were added before.
+    /// Subtracts amounts that were added before.
     pub fn subtract(&mut self, less: &Self) {
         self.common.iter_mut().zip(less.common).for_each(|(rest, less)| *rest = rest.saturating_sub(less));
         for (name, less) in &less.others {
@@ -43,7 +43,7 @@ impl Amounts {
         }
     }
 
-    /// Of each, the larger amount.
+    /// Raises each resource to at least its amount in `floor`.
     pub fn raise_to(&mut self, floor: &Self) {
         self.common.iter_mut().zip(floor.common).for_each(|(own, floor)| *own = floor.max(*own));
         for (name, floor) in &floor.others {
@@ -53,41 +53,41 @@ impl Amounts {
     }
 }
 
-/// What a taint does to pods that do not tolerate it.
+/// The effect of a taint on pods that do not tolerate it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Effect {
-    /// Keeps them away.
+    /// The pods are not scheduled on the node.
     NoSchedule,
-    /// Is avoided where something else would do.
+    /// The node is avoided if another one fits.
     PreferNoSchedule,
-    /// Keeps them away, and has those that are there already ended.
+    /// The pods are not scheduled on the node, and those already there are evicted.
     NoExecute,
 }
 
-/// What keeps pods away from a node.
+/// A node taint.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Taint {
-    /// Its key.
+    /// The key.
     pub key: String,
-    /// Its value, often empty.
+    /// The value, often empty.
     pub value: String,
-    /// What it does.
+    /// The effect.
     pub effect: Effect,
 }
 
-/// Which taints a pod puts up with.
+/// A pod's toleration of matching taints.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Toleration {
-    /// Of this key; of any, if there is none.
+    /// The key to match; `None` matches any.
     pub key: Option<String>,
-    /// Of this value; of any, if there is none.
+    /// The value to match; `None` matches any.
     pub value: Option<String>,
-    /// Of this effect; of any, if there is none.
+    /// The effect to match; `None` matches any.
     pub effect: Option<Effect>,
 }
 
 impl Toleration {
-    /// Whether it is for this taint.
+    /// Returns `true` if this toleration matches the taint.
     #[must_use]
     pub fn covers(&self, taint: &Taint) -> bool {
         self.effect.is_none_or(|effect| effect == taint.effect)
@@ -96,70 +96,71 @@ impl Toleration {
     }
 }
 
-/// Nodes that have these labels and these fields. One that asks for nothing stands for no node.
+/// A node selector term on labels and fields. An empty term matches no node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct NodeTerm {
-    /// Of the node's labels.
+    /// Selector on the node's labels.
     pub labels: Selector,
-    /// Of the node's fields, of which there is one: `metadata.name`.
+    /// Selector on the node's fields; the only field is `metadata.name`.
     pub fields: Selector,
 }
 
-/// All that a pod asks of a node by itself, whatever else runs there. Pods of one template have the same.
+/// A pod's requirements of a node that do not depend on other pods. They are the same for all pods of a
+/// template.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Demand {
     /// Labels the node must have.
     pub selector: Selector,
-    /// One of these must be the node; `None` asks for nothing.
+    /// Required node affinity: one of the terms must match. `None` requires nothing.
     pub any_of: Option<Vec<NodeTerm>>,
-    /// Nodes that are liked, each with its weight.
+    /// Preferred node affinity: terms with their weights.
     pub liked: Vec<(u32, NodeTerm)>,
-    /// Taints the pod puts up with.
+    /// The pod's tolerations.
     pub tolerations: Vec<Toleration>,
-    /// For each volume of the pod: nodes that reach it.
+    /// For each of the pod's volumes, the nodes that can access it.
     pub volumes: Vec<Vec<NodeTerm>>,
 }
 
-/// Some pods of some namespaces.
+/// Selects pods by namespace and labels.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PodSelector {
-    /// In namespaces with one of these names,
+    /// Namespaces selected by name.
     pub namespaces: Vec<String>,
-    /// or with these labels;
+    /// Further namespaces, selected by label.
     pub namespaces_like: Option<Selector>,
-    /// with these labels.
+    /// Selector on the pods' labels.
     pub labels: Selector,
 }
 
-/// Pods, and how near counts as near: nodes with the same value of a label.
+/// A pod affinity term: a set of pods, and the node label that defines the topology domains.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AffinityTerm {
-    /// Which pods.
+    /// The pods that the term refers to.
     pub pods: PodSelector,
-    /// The label, such as `topology.kubernetes.io/zone`.
+    /// The topology key, such as `topology.kubernetes.io/zone`.
     pub topology: String,
 }
 
-/// How evenly pods are spread over nodes with the same value of a label.
+/// A topology spread constraint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Spread {
-    /// The label.
+    /// The topology key.
     pub topology: String,
-    /// Which pods of the own namespace count.
+    /// Selects the counted pods in the pod's own namespace.
     pub pods: Selector,
-    /// So many more than the fewest may be anywhere.
+    /// `maxSkew`: the number of pods that a domain may have above the emptiest one.
     pub skew: u32,
-    /// With fewer places than this, the fewest are taken to be none.
+    /// `minDomains`: with fewer domains than this, the minimum count is taken as zero.
     pub places_min: u32,
-    /// Whether the pod would rather wait than break it.
+    /// True if the pod stays pending rather than violate the constraint.
     pub is_required: bool,
-    /// Whether only places count to which the pod's affinity leaves it a way.
+    /// True if only nodes that match the pod's node affinity are counted.
     pub minds_affinity: bool,
-    /// Whether only places count whose taints the pod tolerates.
+    /// True if only nodes whose taints the pod tolerates are counted.
     pub minds_taints: bool,
 }
 
-/// A port of the node that a pod takes. An address of `0.0.0.0` is all of them.
+/// A host port that a pod uses. The address `0.0.0.0` means all addresses.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {
     /// `TCP`, `UDP` or `SCTP`.
@@ -179,60 +180,60 @@ impl HostPort {
     }
 }
 
-/// A pod, as far as its place is concerned.
+/// The fields of a pod that affect scheduling.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PodSpec {
-    /// Its uid.
+    /// The pod's uid.
     pub uid: String,
-    /// Its namespace.
+    /// The pod's namespace.
     pub namespace: String,
-    /// Its name.
+    /// The pod's name.
     pub name: String,
-    /// Its labels.
+    /// The pod's labels.
     pub labels: Labels,
-    /// More important than those with less.
+    /// The pod's priority; higher is more important.
     pub priority: i32,
-    /// Whether others may be ended for it.
+    /// True if the pod may preempt others.
     pub preempts: bool,
-    /// Whether it may be ended for others.
+    /// True if the pod may be preempted.
     pub yields: bool,
-    /// Whether it can be nowhere else, as a pod of a `DaemonSet`.
+    /// True if the pod can run only on one node, like a `DaemonSet` pod.
     pub is_pinned: bool,
-    /// Whether it is being ended.
+    /// True if the pod is terminating.
     pub leaves: bool,
-    /// Seconds since 1970 at which it started.
+    /// Start time, in seconds since 1970.
     pub since: i64,
-    /// What it takes, its own place in [`COMMON`]'s `pods` among it.
+    /// Resource requests, including one unit of `pods` in [`COMMON`].
     pub wants: Amounts,
-    /// What it asks of the node itself.
+    /// Requirements of the node itself.
     pub demand: Arc<Demand>,
-    /// Ports of the node it takes.
+    /// Host ports used.
     pub ports: Vec<HostPort>,
-    /// Claims of volumes it uses.
+    /// Persistent volume claims used.
     pub claims: Vec<String>,
-    /// Those among them that only one pod at a time may use.
+    /// The claims that only one pod may use at a time (`ReadWriteOncePod`).
     pub sole_claims: Vec<String>,
-    /// Pods it must be near.
+    /// Required pod affinity.
     pub near: Vec<AffinityTerm>,
-    /// Pods it must be away from.
+    /// Required pod anti-affinity.
     pub apart: Vec<AffinityTerm>,
-    /// Pods it would like to be near, or, with a weight below zero, away from.
+    /// Preferred pod affinity, with weights; a negative weight means anti-affinity.
     pub liked: Vec<(i32, AffinityTerm)>,
-    /// How it is spread.
+    /// Topology spread constraints.
     pub spread: Vec<Spread>,
 }
 
-/// A node, as far as pods are concerned.
+/// The fields of a node that affect scheduling.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NodeSpec {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its labels.
+    /// The node's labels.
     pub labels: Labels,
-    /// What keeps pods away.
+    /// The node's taints.
     pub taints: Vec<Taint>,
-    /// Whether it is cordoned.
+    /// True if the node is cordoned.
     pub unschedulable: bool,
-    /// What pods can have.
+    /// Resources available to pods.
     pub allocatable: Amounts,
 }

@@ -60,7 +60,7 @@ fn term(pods: &str, topology: &str) -> AffinityTerm {
     AffinityTerm { pods, topology: topology.to_owned() }
 }
 
-/// Chooses, and puts the pod there.
+/// Chooses a node and adds the pod to it.
 fn place(scheduler: &mut Scheduler, pod: PodSpec) -> Result<String, String> {
     let choice = scheduler.choose(&pod).map_err(|unfit| unfit.to_string())?;
     assert_eq!(scheduler.lacks(&pod, &choice.node), [], "{pod:?}");
@@ -160,7 +160,7 @@ fn pods_that_must_be_apart_keep_others_away_too() {
     assert_ne!(first[..1], second[..1]);
     let refused = place(&mut scheduler, apart("web-2")).unwrap_err();
     assert_eq!(refused, "0/3 nodes are available: 3 node(s) didn't match pod anti-affinity rules.");
-    // Asks for nothing itself, but the others do not want it.
+    // This pod has no anti-affinity itself, but the existing pods' anti-affinity rejects it.
     let refused = place(&mut scheduler, pod("db", 1)).unwrap_err();
     assert_eq!(
         refused,

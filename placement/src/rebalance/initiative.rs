@@ -1,8 +1,8 @@
-//! When a cluster looks for better places of its own accord, and which of them are worth a move.
+//! Decides when a cluster searches for a better placement on its own, and which results are worth moving for.
 //!
-//! A move is never free, and what is better in this minute may be worse in the next. So a cluster looks only while it is calm,
-//! moves little in an hour, and nothing before two looks in a row have found that it is worth it. The longer there is nothing
-//! to do, the more seldom it looks.
+//! A move is never free, and a placement that is better now may be worse in a minute. So a cluster searches
+//! only while it is stable, limits its moves per hour, and moves only after two consecutive checks find it
+//! worthwhile. The longer it finds nothing, the less often it searches.
 
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -10,63 +10,64 @@ use super::{Plan, Survey};
 use crate::advice::Peak;
 use crate::usual::SAFETY_SHARE;
 
-/// A look that is not urgent is one of so many, at first.
+/// Initial interval between routine (non-urgent) searches, in checks.
 const SELDOM: u32 = 8;
-/// The longest time between two of them, in looks.
+/// Maximum interval between routine searches, in checks.
 const SELDOM_MAX: u32 = 128;
-/// What a plan must gain with each of its moves, on top of what that costs, as a part of what a replica accounts for on average.
+/// Minimum gain per move, beyond the move's own cost, as a share of the average cost per replica.
 const MARGIN: f64 = 0.25;
-/// The part of an hour's moves that may be made at once.
+/// Share of the hourly move budget that may be spent at once.
 const AT_ONCE: f64 = 0.25;
-/// For so many looks no node must have been lost: who was cut off for a moment comes back.
+/// Number of check periods without a lost node before a search: a briefly partitioned node may return.
 const CALM: u64 = 2;
 const HOUR: f64 = 3.6e9;
 
-/// Why a cluster looks for better places.
+/// The reason for a rebalancing search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// A node has promised more than is safe, or is expected to be used above that.
+    /// A node's reservations or its forecast load exceed the safe share.
     Load,
-    /// Replicas that talk to each other are farther apart than asked for.
+    /// The delay between a channel's replicas exceeds its limit.
     Delay,
-    /// It has not looked for some time.
+    /// A routine search is due.
     Time,
 }
 
-/// What came of a look.
+/// The outcome of a rebalancing search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Looked {
-    /// Nothing is worth a move.
+    /// No move is worthwhile.
     Content,
-    /// Something is, if the next look agrees.
+    /// Moves are worthwhile, if the next search confirms it.
     Found,
-    /// It is to be carried out.
+    /// The plan should be carried out.
     Move,
 }
 
-/// See the module.
+/// Schedules a cluster's automatic rebalancing and limits its moves.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Initiative {
-    /// The time between two looks at what runs where.
+    /// Interval between two checks of the placement.
     period: Micros,
     per_hour: u32,
     next: BootTime,
-    /// Moves that may be made now, as of `counted`.
+    /// Remaining move budget, as of `refilled_at`.
     left: f64,
     counted: Option<BootTime>,
-    /// Looks left until one that is not urgent, and how many there are between two of these.
+    /// Checks left until the next routine search, and the current interval between such searches.
     rest: u32,
     seldom: u32,
     found: bool,
-    /// What was wrong at the last look, and looks left until it is urgent again, because nothing could be done about it.
+    /// The problem seen at the last check, and the checks left until it is urgent again after a fruitless
+    /// search.
     trouble: Option<Cause>,
     in_vain: u32,
-    /// How many services there were, and places where they may run.
+    /// Number of services, and of allowed (service, node) pairs, at the last check.
     known: (usize, usize),
 }
 
 impl Initiative {
-    /// Looks every `period`, and makes at most so many moves in an hour; none is allowed, and nothing is looked for then.
+    /// Creates a trigger that checks every `period` and allows `per_hour` moves per hour. Zero disables it.
     #[must_use]
     pub fn new(period: Micros, per_hour: u32) -> Self {
         let next = BootTime::default();
@@ -85,19 +86,20 @@ impl Initiative {
         }
     }
 
-    /// Whether anything may move without being asked for.
+    /// Returns `true` if automatic rebalancing is enabled.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
         self.per_hour > 0
     }
 
-    /// Whether it is time to look at what runs where.
+    /// Returns `true` if the next check is due.
     #[must_use]
     pub fn is_due(&self, now: BootTime) -> bool {
         self.is_allowed() && now >= self.next
     }
 
-    /// Whether to search, why, and for how many moves at most. To be asked once for each survey.
+    /// Checks whether to search. If so, returns the cause and the maximum number of moves. Call once per
+    /// survey.
     pub fn wants(&mut self, now: BootTime, survey: &Survey) -> Option<(Cause, usize)> {
         self.next = now + self.period;
         self.count(now);
@@ -107,7 +109,7 @@ impl Initiative {
         }
         let open = survey.groups.iter().flat_map(|group| &group.nodes).filter(|is_open| **is_open).count();
         if std::mem::replace(&mut self.known, (survey.groups.len(), open)) != self.known {
-            // What was best before may not be any more.
+            // The services or their allowed nodes changed, so the best placement may have too.
             (self.rest, self.seldom, self.in_vain) = (0, SELDOM, 0);
         }
         self.rest = self.rest.saturating_sub(1);
@@ -115,7 +117,7 @@ impl Initiative {
         let trouble = survey.trouble();
         let is_new = std::mem::replace(&mut self.trouble, trouble) != trouble;
         let urgent = trouble.filter(|_| is_new || self.in_vain == 0);
-        // What has been found is looked at again, whatever it was for.
+        // A plan that awaits confirmation always triggers another search, whatever its cause.
         if urgent.is_none() && !self.found && self.rest > 0 {
             return None;
         }
@@ -124,7 +126,7 @@ impl Initiative {
         (most > 0).then(|| (trouble.unwrap_or(Cause::Time), most))
     }
 
-    /// What is to be done with the plan that was searched for.
+    /// Decides what to do with the plan that a search found.
     pub fn judge(&mut self, plan: &Plan, replicas: usize) -> Looked {
         let (before, after) = plan.totals();
         #[allow(clippy::cast_precision_loss)]
@@ -146,14 +148,14 @@ impl Initiative {
 
     fn count(&mut self, now: BootTime) {
         let most = (f64::from(self.per_hour) * AT_ONCE).max(1.0);
-        // Whoever has just begun has saved nothing up.
+        // The budget starts empty.
         let passed = self.counted.replace(now).map_or(Micros(0), |before| now.since(before));
         self.left = (self.left + passed.as_f64() / HOUR * f64::from(self.per_hour)).min(most);
     }
 }
 
 impl Survey {
-    /// What should not wait until somebody looks.
+    /// Returns a problem that should not wait for the next routine search.
     fn trouble(&self) -> Option<Cause> {
         let is_crowded = |place: &super::Place| {
             let above = |free: f64, all: f64| all > 0.0 && free < all * (1.0 - SAFETY_SHARE);
@@ -188,7 +190,8 @@ mod tests {
 
     const MINUTE: Micros = Micros::from_secs(60);
 
-    /// Looks for so many minutes at replicas that are together, or spread: when it searched, and when it moved something.
+    /// Runs one check per minute with the replicas on the nodes `at`. Returns the minutes with a search, and
+    /// those with a move.
     fn looks(initiative: &mut Initiative, minutes: u64, at: &[usize]) -> (Vec<u64>, Vec<u64>) {
         let survey = Survey { calm: Some(MINUTE + MINUTE), ..survey(&[at]) };
         let (mut searched, mut moved) = (Vec::new(), Vec::new());
@@ -207,7 +210,7 @@ mod tests {
     #[test]
     fn what_is_worth_it_is_found_twice_before_anything_moves_and_an_hour_has_so_many_moves() {
         let (_, moved) = looks(&mut Initiative::new(MINUTE, 4), 180, &[0, 0, 0]);
-        // Four an hour, of which one may be made at once.
+        // Four moves per hour, with a burst of one.
         assert!(moved[0] >= 15 && (9..=12).contains(&moved.len()), "{moved:?}");
         assert!(moved.windows(2).all(|two| two[1] - two[0] >= 15), "{moved:?}");
         assert!(!Initiative::new(MINUTE, 0).is_due(BootTime(u64::MAX)));
@@ -219,7 +222,7 @@ mod tests {
         let (searched, moved) = looks(&mut Initiative::new(MINUTE, 60), 600, &[0, 1, 2]);
         assert!(moved.is_empty(), "{moved:?}");
         assert!((4..=9).contains(&searched.len()), "{searched:?}");
-        // A place that opens is looked at soon.
+        // A newly allowed node triggers a search soon.
         let mut initiative = Initiative { rest: 99, left: 1.0, ..Initiative::new(MINUTE, 60) };
         let mut survey = Survey { calm: Some(MINUTE + MINUTE), ..survey(&[&[0]]) };
         initiative.known = (1, 3);

@@ -1,7 +1,8 @@
-//! Better places for what runs in a cluster: all replicas together, by the terms that also place each of them.
+//! Rebalancing: optimises the placement of all replicas in a cluster together, with the same cost terms that
+//! place a single replica.
 //!
-//! [`plan`] translates a [`Survey`] into the solver's problem, searches, has the answer judged, and puts the moves into an
-//! order in which they can be carried out. It knows no clock: whoever calls says when the time is over.
+//! [`plan`] translates a [`Survey`] into the solver's problem, searches, verifies the result, and orders the
+//! moves so that they can be carried out. It has no clock: the caller reports the progress of time.
 
 mod initiative;
 mod terms;
@@ -22,114 +23,114 @@ use super::score::Weighing;
 pub use initiative::{Cause, Initiative, Looked};
 pub use terms::Term;
 
-/// Stretches of some milliseconds that a search has at least. On a busy node its time may be over before it has begun to
-/// cool, and what it has found by then is as good as chance.
+/// Minimum number of search slices, of a few milliseconds each. On a busy node the time could otherwise run
+/// out before the annealing cools, leaving a practically random result.
 const STRETCHES_LEAST: f64 = 16.0;
 
-/// What runs where in a cluster.
+/// A snapshot of a cluster's nodes and replicas: the input of rebalancing.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Survey {
-    /// Nodes that answer.
+    /// The responsive nodes.
     pub places: Vec<Place>,
     /// Services.
     pub groups: Vec<Group>,
-    /// Replicas that nodes have promised.
+    /// Replicas that have a reservation on a node.
     pub running: Vec<Running>,
     /// Replicas that fit nowhere, unless others move.
     pub waiting: Vec<Waiting>,
-    /// Services that talk to each other.
+    /// Channels between services.
     pub lines: Vec<Line>,
-    /// One-way delays from each place to each, row by row; `None` is unknown.
+    /// Matrix of one-way delays between nodes, row by row; `None` is unknown.
     pub delays: Vec<Option<Micros>>,
-    /// For how long no node has been lost, if all that should run does.
+    /// Time since a node was last lost; `None` unless all desired replicas are running.
     pub calm: Option<Micros>,
 }
 
-/// A node.
+/// A node in a survey.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Place {
-    /// The node.
+    /// The node's id.
     pub id: NodeId,
-    /// Its name.
+    /// The node's name.
     pub name: NodeName,
-    /// What it has.
+    /// Total resources.
     pub capacity: Resources,
-    /// What nobody uses.
+    /// Unused resources.
     pub free: Resources,
     /// Power when idle and at full load.
     pub power: Option<(MilliWatts, MilliWatts)>,
     /// Price of a core for an hour, in thousandths of the operator's unit of money.
     pub price: Option<u64>,
-    /// Its zone.
+    /// The node's zone.
     pub zone: Option<String>,
-    /// Whether it is being drained: what runs there has to go.
+    /// True if the node is being drained, so its replicas must leave.
     pub drained: bool,
-    /// What must be reckoned with there, where forecasts count.
+    /// Forecast peak load, if forecasts are in use.
     pub ahead: Option<Peak>,
 }
 
-/// What holds for all replicas of a service.
+/// A service in a survey: the constraints shared by its replicas.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Group {
-    /// Its application.
+    /// The service's application.
     pub app: (Namespace, AppName),
-    /// How the terms weigh.
+    /// Weights of the cost terms.
     pub weighing: Weighing,
-    /// Whether each place suits it.
+    /// For each node, true if the service may run there.
     pub nodes: Vec<bool>,
-    /// Most of them on one node.
+    /// Maximum number of replicas on one node.
     pub per_node: Option<u32>,
-    /// Most of them in one zone.
+    /// Maximum number of replicas in one zone.
     pub per_zone: Option<u32>,
 }
 
-/// A replica.
+/// A placed replica in a survey.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Running {
-    /// Which one.
+    /// The replica.
     pub replica: ReplicaId,
     /// The token of its copy.
     pub token: Token,
-    /// Its service, of [`Survey::groups`].
+    /// Index of its service in [`Survey::groups`].
     pub group: usize,
-    /// Its node, of [`Survey::places`].
+    /// Index of its node in [`Survey::places`].
     pub at: usize,
-    /// What it takes.
+    /// Requested resources.
     pub resources: Resources,
-    /// Whether it can go elsewhere without being missed.
+    /// True if the replica can move without downtime.
     pub may_move: bool,
 }
 
 /// A replica that fits nowhere.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Waiting {
-    /// Which one.
+    /// The replica.
     pub replica: ReplicaId,
-    /// Its service, of [`Survey::groups`].
+    /// Index of its service in [`Survey::groups`].
     pub group: usize,
-    /// What it asks for.
+    /// Requested resources.
     pub resources: Resources,
 }
 
 /// A channel between the replicas of two services.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Line {
-    /// One service,
+    /// Index of one service.
     pub one: usize,
-    /// and the other.
+    /// Index of the other service.
     pub other: usize,
-    /// The longest delay asked for.
+    /// The channel's delay limit.
     pub limit: Option<Micros>,
-    /// Whether that is a promise.
+    /// True if the limit is a hard constraint.
     pub assured: bool,
 }
 
-/// Moves that make a cluster better, and by how much.
+/// Moves that improve a cluster's placement, and their effect on the cost.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
-    /// In the order in which they can be carried out, one after the other.
+    /// The moves, in an order in which they can be carried out one by one.
     pub steps: Vec<Step>,
-    /// What counts, before and after all of them.
+    /// The cost terms, before and after all moves.
     pub terms: Vec<Term>,
 }
 
@@ -138,14 +139,14 @@ pub struct Plan {
 pub struct Step {
     /// The replica.
     pub replica: ReplicaId,
-    /// Its copy.
+    /// The token of the copy to move.
     pub token: Token,
-    /// Where that is.
+    /// The current node.
     pub from: (NodeId, NodeName),
-    /// Where the next one is to be.
+    /// The target node.
     pub to: (NodeId, NodeName),
-    /// What the total is lower by once this move is done, less what the move itself costs; `None` if it does not move for
-    /// that, but because it has to, or to make room.
+    /// Reduction of the total cost by this move, net of the move's own cost. `None` if the move is forced or
+    /// only makes room.
     pub gain: Option<f64>,
 }
 
@@ -157,13 +158,14 @@ impl Plan {
     }
 }
 
-/// Looks for at most `most` moves until `progress`, from 0 to 1, is 1. The same survey, seed and progress make the same plan.
+/// Searches for at most `most` moves until `progress`, from 0 to 1, reaches 1. The same survey, seed and
+/// progress give the same plan.
 ///
-/// Where forecasts count, half of the time is kept for a plan without them: one that they ask for must do no harm if they are
-/// wrong.
+/// If forecasts are in use, half the time is reserved for a plan without them. A plan based on forecasts is
+/// accepted only if it does no harm when they are wrong.
 ///
 /// # Errors
-/// If what runs cannot be searched: a mistake in the survey.
+/// If the survey is inconsistent and cannot be searched.
 pub fn plan(
     survey: &Survey,
     most: usize,
@@ -182,7 +184,7 @@ pub fn plan(
     search(&unforeseen, most, seed, || progress() * 2.0 - 1.0)
 }
 
-/// Whether moves make nothing worse that counts, but for what they cost themselves.
+/// Returns `true` if the moves do not increase the total cost, ignoring the cost of moving.
 fn is_harmless(survey: &Survey, steps: &[Step]) -> Result<bool, Refused> {
     let model = terms::Model::new(survey, 0.0);
     let mut after = model.before.clone();
@@ -203,12 +205,12 @@ fn search(
     seed: u64,
     mut progress: impl FnMut() -> f64,
 ) -> Result<Plan, Refused> {
-    // Whoever drains a node sees to what runs there.
+    // Replicas on a drained node are moved by the drain, not by this plan.
     let may_move = |running: &Running| running.may_move && !survey.places[running.at].drained;
     let running = survey.running.iter().map(|of| Running { may_move: may_move(of), ..of.clone() });
     let model = terms::Model::new(&Survey { running: running.collect(), ..survey.clone() }, 1.0);
     let (problem, before) = (Arc::clone(&model.problem), &model.before);
-    // What runs was placed with care: a search that begins hot would first undo it.
+    // The current placement is already good; a search that starts hot would first undo it.
     let mut search = Search::improving(&problem, before, seed)?;
     if problem.nodes.len() > 1 && problem.replicas.iter().any(|replica| !replica.pinned) {
         search = searched(search, &mut progress);
@@ -227,14 +229,16 @@ fn search(
     Ok(Plan { steps, terms: model.terms(&first, &cost) })
 }
 
-/// Places for what runs on drained nodes, and for what waits for room, all together. Moves of others come first, where there
-/// was no other room. What has no move is not missed: it stays until the lead finds a place for it alone, and so does what waits.
+/// Plans nodes for the replicas on drained nodes and for those waiting for room, all together. If room can be
+/// made only by moving other replicas, those moves come first. A replica that gets no move stays as it is,
+/// running or waiting, until the lead places it individually.
 ///
 /// # Errors
-/// If what runs cannot be searched: a mistake in the survey.
+/// If the survey is inconsistent and cannot be searched.
 pub fn evacuate(survey: &Survey) -> Result<Vec<Step>, Refused> {
     let all = survey.with_nowhere();
-    // What may run once only has to go as well, though by a way of its own. Room is kept for it.
+    // A replica that must run only once has to leave too. It moves by another mechanism, but room is reserved
+    // for it.
     let may_move = |running: &Running| running.may_move || all.places[running.at].drained;
     let running = all.running.iter().map(|of| Running { may_move: may_move(of), ..of.clone() });
     let units = terms::Units::of(survey);
@@ -252,18 +256,19 @@ pub fn evacuate(survey: &Survey) -> Result<Vec<Step>, Refused> {
 }
 
 impl Survey {
-    /// The places of the replicas of each service.
+    /// Returns the nodes of each service's replicas.
     fn members(&self) -> Vec<Vec<usize>> {
         let mut members = vec![Vec::new(); self.groups.len()];
         self.running.iter().for_each(|running| members[running.group].push(running.at));
         members
     }
 
-    /// With a place of its own for each replica that waits for room: nowhere is none together with another, or far from it.
+    /// Returns the survey with each waiting replica on a drained placeholder node of its own, which has no
+    /// delay to any other node.
     fn with_nowhere(&self) -> Self {
         let mut all = self.clone();
         let Some(place) = self.places.first() else { return all };
-        // Who is larger than any node waits for another one.
+        // A replica that is larger than every node has to wait for a new node.
         let could_fit =
             |waits: &&Waiting| self.places.iter().any(|place| waits.resources.fits_in(&place.capacity));
         for (at, waits) in (self.places.len()..).zip(self.waiting.iter().filter(could_fit)) {
@@ -308,7 +313,8 @@ impl Survey {
     }
 }
 
-/// The total as it is, and the lowest that is found if moves cost nothing: how much a plan could gain at best.
+/// Returns the current total cost, and the lowest found when moves are free. The difference is the most that
+/// a plan could gain.
 ///
 /// # Errors
 /// As [`plan`].
@@ -331,7 +337,8 @@ fn searched(mut search: Search, progress: &mut dyn FnMut() -> f64) -> Search {
     }
 }
 
-/// By the judge that shares no code with the search, also where it is in use: a plan is small.
+/// Returns a placement's costs from the solver's independent checker. A plan is small, so this also runs in
+/// production.
 fn judged(problem: &solver::Problem, before: &[u32], after: &[u32]) -> Result<Costs, Refused> {
     Ok(check(problem, before, after)?)
 }

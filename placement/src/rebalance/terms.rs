@@ -1,8 +1,8 @@
-//! The terms of the objective, and the problem that the solver is given for them.
+//! The terms of the rebalancing objective, and their translation into the solver's problem.
 //!
-//! Each term is a sum over the cluster in a unit of its own. It is divided by what it would be if every replica were
-//! anywhere ([`Sums`]), and weighed by the profiles of the applications. That does not depend on where replicas are:
-//! once a plan is carried out, the same objective finds nothing better to do.
+//! Each term is a sum over the cluster in its own unit. It is normalised by its value for an arbitrary
+//! placement ([`Sums`]) and weighted by the applications' profiles. Neither depends on the current placement,
+//! so once a plan is carried out the same objective finds nothing further to improve.
 
 // Costs are far below 2^53.
 #![allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
@@ -16,13 +16,13 @@ use super::{Group, Survey};
 use crate::score::{APART_WEIGHT, DELAY_REFERENCE, PARTS, weights};
 use crate::usual::{LATE, LEVELS, Sums, limit_of};
 
-/// What a move costs, in replicas: a plan that moves one must lower the total by more than this part of what a replica
-/// accounts for on average. It keeps a cluster from moving for nothing.
+/// Cost of one move, as a share of the average cost per replica. A move must gain more than this, which
+/// prevents pointless moves.
 const MOVE: f64 = 0.25;
-/// Costs are whole numbers: so many make one, the first of these with which nothing is too large to be counted.
+/// Factors for converting costs to the solver's integers. The first one that causes no overflow is used.
 const SCALES: [f64; 7] = [1e12, 1e11, 1e10, 1e9, 1e8, 1e7, 1e6];
 
-/// Places of the parts that count here in [`PARTS`].
+/// Indices in [`PARTS`] of the parts used here.
 const LOAD: usize = 0;
 const SPREAD: usize = 2;
 const DELAY: usize = 3;
@@ -32,25 +32,25 @@ const PRICE: usize = 6;
 /// A term of the objective.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Term {
-    /// Its name, as `codeco explain` has it.
+    /// The term's name, as shown by `codeco explain`.
     pub name: &'static str,
-    /// What it adds to the total now,
+    /// Contribution to the total before the moves.
     pub before: f64,
-    /// and after all moves.
+    /// Contribution to the total after all moves.
     pub after: f64,
 }
 
 /// The solver's problem for a survey.
 pub(super) struct Model {
     pub(super) problem: Arc<Problem>,
-    /// The place of each replica.
+    /// The current node of each replica.
     pub(super) before: Vec<u32>,
     scale: f64,
 }
 
-/// What each term is divided by, and how much it weighs.
+/// The normalisation factor and weight of each term.
 pub(super) struct Units {
-    /// Of a thousandth of a core above a level.
+    /// Factor for one millicore above a load level.
     load: f64,
     memory_share: f64,
     spread: f64,
@@ -58,17 +58,17 @@ pub(super) struct Units {
     power: f64,
     price: f64,
     moves: f64,
-    /// Mean weights over all replicas, for what nodes cost as a whole.
+    /// Mean weights over all replicas, used for costs of a node as a whole.
     weights: [f64; PARTS.len()],
 }
 
 impl Model {
-    /// With moves that cost so much, as a share of [`MOVE`].
+    /// Builds the model with a move cost of `moves` times [`MOVE`].
     pub(super) fn new(survey: &Survey, moves: f64) -> Self {
         Self::with(survey, &Units { moves: MOVE * moves, ..Units::of(survey) })
     }
 
-    /// With the units of another survey.
+    /// Builds the model with the given units, which may come from another survey.
     pub(super) fn with(survey: &Survey, units: &Units) -> Self {
         let before: Vec<u32> = survey.running.iter().map(|running| running.at as u32).collect();
         let mut models = SCALES.into_iter().map(|scale| (scale, problem(survey, units, scale)));
@@ -77,7 +77,7 @@ impl Model {
         Self { problem: Arc::new(found.1), before, scale: found.0 }
     }
 
-    /// Costs as people see them.
+    /// Converts a solver cost back to the scale shown to users.
     pub(super) fn value(&self, cost: u64) -> f64 {
         cost as f64 / self.scale
     }
@@ -120,7 +120,7 @@ impl Units {
             memory_share: sums.memory() * f64::from(1 << 20),
             spread: 1.0 / sums.spread(),
             delay: 1.0 / sums.delay(),
-            // The problem has it in microwatts.
+            // The problem counts power in microwatts.
             power: per(sums.power() * 1_000.0),
             price: per(sums.price()),
             moves: MOVE,
@@ -166,7 +166,8 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
             *all = all.saturating_add(*amount);
         }
     }
-    // What no replica takes cannot be short; what does not fit beside the rest is left to the node's own word.
+    // A resource that no replica uses cannot run short. Resources beyond `RESOURCES_MAX` are left for the
+    // node itself to check.
     let extended = extended.into_iter().take(RESOURCES_MAX - resources.len());
     let extended: Vec<(&String, u64)> = extended.map(|(name, most)| (name, most / COUNTED + 1)).collect();
     resources.extend(extended.iter().map(|_| Resource { transient: false, weight: 0 }));
@@ -183,7 +184,8 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
         Channel {
             one: line.one as u32,
             other: line.other as u32,
-            // A link that has become slower than promised is no reason to look at nothing else.
+            // Relax the limit to the current delay: a link that has become too slow must not block all
+            // rebalancing.
             delay_max: line.limit.filter(|_| line.assured).map(|limit| fit(limit.0).max(farthest)),
             weight: weight(each),
             late: line.limit.map(|limit| (fit(limit.0), weight(each * LATE))),
@@ -206,19 +208,19 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
     }
     let nodes = survey.places.iter().zip(used).enumerate().map(|(at, (place, used))| {
         let next = (survey.places.len() + zones.len()) as u32;
-        // A node whose zone is not known is in one of its own.
+        // A node with an unknown zone gets a zone of its own.
         let zone =
             if place.zone.is_some() { *zones.entry(place.zone.as_ref()).or_insert(next) } else { at as u32 };
         let free = row(&place.free, &extended, |amount, unit| amount / unit);
         let capacity: Vec<u32> =
-            // A node may claim to have more than anybody can count.
+            // A node may report more than the solver can count.
             used.iter().zip(&free).map(|(used, free)| fit(u64::from(*used) + u64::from(*free))).collect();
         let whole = row(&place.capacity, &extended, |amount, unit| amount / unit);
         let mut safe = capacity.clone();
         let ahead = place.ahead.map_or([0.0; 2], |peak| [peak.cpu, peak.memory]);
         for (level, (share, _)) in LEVELS.into_iter().enumerate() {
             for kind in [level * 2, level * 2 + 1] {
-                // What others use fills the node, too, and so does what replicas are expected to take above what they ask for.
+                // Foreign pods also fill the node, as does the replicas' forecast use beyond their requests.
                 let expected =
                     f64::from(whole[kind]) * ahead[kind % 2].clamp(0.0, 1.0) - f64::from(used[kind]);
                 let foreign = f64::from(whole[kind].saturating_sub(capacity[kind])).max(expected);
@@ -226,7 +228,8 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
                     (f64::from(whole[kind]) * share - foreign).max(0.0).min(f64::from(capacity[kind])) as u32;
             }
         }
-        // Weighed here and not by the problem's own weights: a thousandth of a core is next to nothing.
+        // Apply the weights here, not through the problem's integer weights: the cost of one millicore is
+        // tiny.
         let power = |microwatts| weight(f64::from(microwatts) * units.weights[ENERGY] * units.power);
         let price = weight(f64::from(price_of(place)) * units.weights[PRICE] * units.price);
         let (idle, draw) = power_of(place);
@@ -247,7 +250,7 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
     }
 }
 
-/// Whether no weight was too large for its place.
+/// Returns `true` if no weight was clamped to `u32::MAX`.
 fn is_exact(problem: &Problem) -> bool {
     let nodes = problem.nodes.iter().flat_map(|node| [node.idle, node.draw, node.price]);
     let services = problem.services.iter().map(|service| service.together);
@@ -257,11 +260,11 @@ fn is_exact(problem: &Problem) -> bool {
     weights.chain(channels).chain([problem.replica_weight]).all(|weight| weight < u32::MAX)
 }
 
-/// `members` are the places of its replicas.
+/// Builds the solver's service. `members` are the nodes of its replicas.
 fn service(survey: &Survey, group: &Group, members: &[usize], units: &Units, scale: f64) -> Service {
-    // What stands is allowed, whatever has changed since it was placed.
+    // The current placement must be valid, even if the limits have changed since it was made.
     let on_node = most_alike(members.iter());
-    // A node whose zone is not known is in one of its own.
+    // A node with an unknown zone gets a zone of its own.
     let in_zone = most_alike(members.iter().map(|at| survey.places[*at].zone.as_ref().ok_or(*at)));
     let mut spread = weights(group.weighing.profile)[SPREAD];
     if group.weighing.apart {
@@ -276,25 +279,25 @@ fn service(survey: &Survey, group: &Group, members: &[usize], units: &Units, sca
     }
 }
 
-/// How many are the same, of that of which there are most.
+/// Returns the number of occurrences of the most frequent item.
 fn most_alike<T: Ord>(all: impl Iterator<Item = T>) -> u32 {
     let mut counts = BTreeMap::new();
     all.for_each(|one| *counts.entry(one).or_insert(0) += 1);
     counts.into_values().max().unwrap_or(1)
 }
 
-/// Most resources of a problem.
+/// Maximum number of resources in a problem.
 const RESOURCES_MAX: usize = 20;
-/// Extended resources of which a node has more, as of bytes on a disk, are counted in larger units.
+/// Extended resources with amounts above this, such as disk bytes, are counted in larger units.
 const COUNTED: u64 = 1 << 30;
 
-/// As much of an amount as the search can count.
+/// Clamps an amount to the solver's range.
 fn fit(amount: u64) -> u32 {
     amount.min(i32::MAX as u64) as u32
 }
 
-/// Amounts in the order of the problem's resources: thousandths of cores and mebibytes, once for each level, then the
-/// rest, each with its unit.
+/// Returns amounts in the order of the problem's resources: millicores and mebibytes once per load level,
+/// then the extended resources, each in its own unit.
 fn row(
     of: &codeco_protocol::resources::Resources,
     extended: &[(&String, u64)],
@@ -305,8 +308,8 @@ fn row(
     levels.chain(extended.iter().map(|(name, unit)| fit(divide(amount(name), *unit)))).collect()
 }
 
-/// Power when idle, and for each thousandth of a core, in microwatts. What is not known draws nothing: `codeco explain`
-/// says of a single place what was assumed, a sum over a cluster cannot.
+/// Returns a node's idle power and its power per millicore, in microwatts. Unknown power counts as zero:
+/// `codeco explain` can show an assumed value for one node, but not within a sum over the cluster.
 fn power_of(place: &super::Place) -> (u32, u32) {
     let Some((idle, full)) = place.power else { return (0, 0) };
     let dynamic = full.saturating_sub(idle).0.saturating_mul(1_000) / place.capacity.cpu.0.max(1);
@@ -318,7 +321,8 @@ fn price_of(place: &super::Place) -> u32 {
     u32::try_from(place.price.unwrap_or(0)).unwrap_or(u32::MAX)
 }
 
-/// Delays between all places. One that nobody knows is as long as the longest that is, or as [`DELAY_REFERENCE`].
+/// Delays between all nodes. An unknown delay is taken as the longest known one, and at least
+/// [`DELAY_REFERENCE`].
 struct Delays {
     micros: Vec<u32>,
     places: usize,

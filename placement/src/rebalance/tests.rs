@@ -29,7 +29,7 @@ fn place(id: u64, used: u64) -> Place {
     }
 }
 
-/// Services with a replica of a core at each of the places named.
+/// Returns a survey with one service per slice, and a one-core replica on each listed node.
 pub(super) fn survey(places: &[&[usize]]) -> Survey {
     let used =
         |at: usize| places.iter().flat_map(|of| of.iter()).filter(|place| **place == at).count() as u64;
@@ -65,7 +65,7 @@ pub(super) fn survey(places: &[&[usize]]) -> Survey {
     survey
 }
 
-/// The plan after so many steps of the search.
+/// Returns the plan after a fixed number of search slices.
 pub(super) fn planned(survey: &Survey, most: usize) -> Plan {
     let mut looks = 0.0;
     let progress = || {
@@ -156,7 +156,7 @@ fn what_runs_on_a_drained_node_gets_places_together_and_others_make_room() {
     assert_eq!(ways, [("s2".into(), "n2".into()), ("s0".into(), "n1".into())]);
     let leaves = |steps: &[Step]| steps.iter().any(|step| step.from.0 == survey.places[0].id);
     assert!(!leaves(&planned(&survey, 10).steps), "whoever wants what is better leaves a drained node alone");
-    // What may run once only has a way of its own, for which there is room.
+    // A replica that must run only once moves by another mechanism, and room is left for it.
     let mut once = survey.clone();
     once.running[0].may_move = false;
     assert_eq!(evacuate(&once).unwrap(), steps[..1]);
@@ -182,11 +182,11 @@ fn others_move_for_what_fits_nowhere_and_only_if_that_helps() {
     survey.waiting[0].resources = size(9);
     assert_eq!(ways(&survey), []);
     survey.waiting[0].resources = size(5);
-    // Where room could be made it would be too far from whom it talks to,
+    // The node where room could be made is too far from the replica's channel partner.
     let mut far = survey.clone();
     far.lines.push(Line { one: 2, other: 3, limit: Some(Micros::from_millis(10)), assured: true });
     assert_eq!(ways(&far), []);
-    // or beside another copy: that several wait is no reason to put them together.
+    // The node would hold two copies: waiting replicas must still respect the per-node limit.
     survey.groups[3].per_node = Some(1);
     let copy = ReplicaId { index: 1, ..survey.waiting[0].replica.clone() };
     survey.running.push(Running { replica: copy, group: 3, resources: size(1), ..survey.running[0].clone() });
@@ -225,7 +225,7 @@ fn where_nobody_may_move_no_time_is_spent() {
     assert_eq!(plan.steps, []);
 }
 
-/// The choice of a node for one replica and the search for all must not pull in different directions.
+/// Scoring nodes for one replica must agree with the objective for the whole cluster.
 #[test]
 fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it() {
     let beside: [&[usize]; 2] = [&[0, 0, 0, 0, 0, 1, 1, 1], &[2]];
@@ -290,7 +290,7 @@ fn forecast_load_moves_replicas_away_but_not_to_where_they_would_be_worse_withou
     survey.places[1].ahead = Some(Peak { cpu: 0.2, memory: 0.1 });
     let steps = planned(&survey, 10).steps;
     assert!(steps.iter().any(|step| step.from.0 == survey.places[0].id), "{steps:?}");
-    // They talk to each other, from the same node.
+    // The two replicas share a channel and a node.
     survey.running[1].at = 0;
     survey.running[1].may_move = false;
     survey.places[0].free = size(8);

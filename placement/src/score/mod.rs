@@ -1,9 +1,12 @@
 //! Scores of candidates: filters first, then a weighted sum of normalised parts. Lower is better.
 //!
-//! Parts of different units can be added because each is divided by what is usual. For nodes ([`rank_nodes`]) that is
-//! what an average replica of the cluster accounts for, so that a total is what the objective of the whole cluster
-//! would rise by ([`usual`](super::usual)). For clusters ([`rank`]) it is the mean over the feasible candidates.
-//! Unknown inputs never count as zero; they take the worst value known among the candidates, and the part says so.
+//! Each part is normalised by a typical value, so that parts with different units can be added. For nodes
+//! ([`rank_nodes`]) that value is the contribution of an average replica of the cluster, which makes a total
+//! equal to the increase in the cluster's objective ([`usual`](super::usual)). For clusters ([`rank`]) it is
+//! the mean over the feasible candidates.
+//!
+//! An unknown input never counts as zero: it takes the worst value known among the candidates, and the part
+//! has a note saying so.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,44 +22,45 @@ pub use super::usual::SAFETY_SHARE;
 use super::usual::{Usual, delay_in_limits};
 use crate::delay::Delay;
 
-/// Delay at which a channel without a stated limit counts like one at its limit.
+/// The delay limit assumed in the score for a channel that states none.
 pub const DELAY_REFERENCE: Micros = Micros::from_millis(100);
 
-/// A place where a replica could go.
+/// A node or cluster where a replica could be placed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Site {
-    /// Name, for people and for breaking ties.
+    /// Name, for display and for breaking ties.
     pub name: String,
     /// The node, or the lead of the cluster.
     pub id: NodeId,
-    /// What it has.
+    /// Total resources.
     pub capacity: Resources,
-    /// What is free.
+    /// Free resources.
     pub free: Resources,
-    /// Labels, at least those that are asked for.
+    /// Labels; at least those that the selector refers to.
     pub labels: BTreeMap<String, String>,
     /// Power when idle and at full load.
     pub power: Option<(MilliWatts, MilliWatts)>,
-    /// Copies of the same service there already.
+    /// Number of copies of the same service already there.
     pub copies: u32,
     /// The placed other ends of the replica's channels.
     pub partners: Vec<Partner>,
-    /// A cost of another kind to add: the bid of a cluster.
+    /// The cluster's bid, which is added as a part of the score.
     pub bid: Option<f64>,
-    /// Age of what is known.
+    /// Age of this information.
     pub age: Micros,
-    /// Why it may not be used, found before scoring.
+    /// A filter reason found before scoring, which rules the site out.
     pub barred: Option<Obstacle>,
-    /// What forecasts say of it.
+    /// The load forecast for the site.
     pub outlook: Outlook,
-    /// What the replica would draw there, where known; a cluster's word about its node.
+    /// The replica's expected power there, if known; a cluster reports it for the node it would choose.
     pub draws: Option<MilliWatts>,
-    /// What it would cost there in an hour, in thousandths of the operator's unit of money, where known.
+    /// The replica's hourly cost there, if known, in thousandths of the operator's currency unit.
     pub cost: Option<u64>,
 }
 
 impl Site {
-    /// One-way delays to the other ends of the replica's channels, as parts of their limits, and what is above these more.
+    /// Returns the sum of the one-way delays to the replica's channel partners, each as a share of its limit.
+    /// Delay above a limit weighs more.
     pub(super) fn distance(&self) -> Option<f64> {
         let each = |partner: &Partner| Some(delay_in_limits(partner.delay?.one_way, partner.limit));
         self.partners.iter().try_fold(0.0, |sum, partner| Some(sum + each(partner)?))
@@ -71,24 +75,24 @@ impl Site {
 /// The placed other end of a channel, seen from a candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Partner {
-    /// One-way delay to it; `None` is unknown.
+    /// One-way delay to the partner; `None` is unknown.
     pub delay: Option<Delay>,
-    /// The limit asked for.
+    /// The channel's delay limit.
     pub limit: Option<Micros>,
-    /// Whether the limit is hard. That of a best-effort channel only counts in the score.
+    /// True if the limit is a hard constraint. A best-effort channel's limit only affects the score.
     pub assured: bool,
     /// The channel.
     pub channel: Arc<str>,
-    /// What and where the other end is.
+    /// Name and location of the partner, for messages.
     pub other: Arc<str>,
 }
 
-/// How the parts of a score weigh.
+/// The weights of a score's parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Weighing {
-    /// The weights.
+    /// The profile that determines the weights.
     pub profile: Profile,
-    /// Whether keeping copies apart weighs [`APART_WEIGHT`] instead of what the profile says.
+    /// True if the `spread` part weighs [`APART_WEIGHT`] instead of the profile's weight.
     pub apart: bool,
 }
 
@@ -118,13 +122,13 @@ pub struct Part {
     pub raw: f64,
     /// The unit.
     pub unit: &'static str,
-    /// Divided by what is usual.
+    /// The value divided by the typical one.
     pub normalized: f64,
     /// Weight of the profile.
     pub weight: f64,
-    /// What it adds to the total.
+    /// Contribution to the total.
     pub contribution: f64,
-    /// What was assumed.
+    /// The assumption made for an unknown or estimated input.
     pub note: Option<&'static str>,
 }
 
@@ -135,13 +139,13 @@ pub struct Candidate {
     pub name: String,
     /// The node, or the lead of the cluster.
     pub id: NodeId,
-    /// Why it is out.
+    /// The reason why the candidate was filtered out.
     pub obstacle: Option<Obstacle>,
     /// Parts; they add up to the total.
     pub parts: Vec<Part>,
     /// Total; lower is better.
     pub total: f64,
-    /// Age of what is known.
+    /// Age of the information used.
     pub age: Micros,
 }
 
@@ -159,7 +163,7 @@ impl Ranking {
         self.candidates.first().filter(|c| c.obstacle.is_none())
     }
 
-    /// The reasons of those filtered, with counts, for a sentence.
+    /// Returns the filter reasons with their counts, for use in a message.
     #[must_use]
     pub fn reasons(&self) -> String {
         let mut counts: BTreeMap<String, u32> = BTreeMap::new();
@@ -173,9 +177,9 @@ impl Ranking {
     }
 }
 
-/// Weight of the part `spread` where `appFailureTolerance` asks for copies to be kept apart: above the sum of all other
-/// weights of any profile. It is a weight and no filter, because two copies on one node are better than one copy and
-/// one that waits; `spec.placement.spread` is the filter.
+/// Weight of the `spread` part if `appFailureTolerance` asks for copies to be kept apart; it exceeds the sum
+/// of any profile's other weights. It is a weight rather than a filter because two copies on one node are
+/// better than one running and one pending. `spec.placement.spread` is the filter.
 pub const APART_WEIGHT: f64 = 10.0;
 
 /// Number of parts.
@@ -191,9 +195,9 @@ pub(super) const PARTS: [(&str, &str); 7] = [
     ("cost", "per 1000 h"),
 ];
 
-/// The same of a node's. The first and those after the second are the terms of the objective. `room` is what the
-/// objective does not look at: how load is likely to change while the replica is there. It lowers the score of a node
-/// that is only just crowded, and raises that of one which soon will be.
+/// Names and units of the parts of a node's score. All but `room` are terms of the cluster's objective.
+/// `room` estimates how the load will change while the replica runs: it lowers the score of a node that is
+/// only just crowded, and raises that of one that soon will be.
 const NODE_PARTS: [(&str, &str); N] = {
     let mut parts = PARTS;
     (parts[0].1, parts[1]) = ("cores", ("room", "cores"));
@@ -211,7 +215,7 @@ pub(super) fn weights(profile: Profile) -> [f64; N] {
     }
 }
 
-/// Filters and scores clusters, or nodes of which nothing else is known, for one replica.
+/// Filters and scores clusters for one replica. Also used for nodes if no typical values are known.
 #[must_use]
 pub fn rank(
     sites: &[Site],
@@ -222,7 +226,7 @@ pub fn rank(
     rank_by(sites, wanted, selector, weighing.into(), None)
 }
 
-/// Filters and scores the nodes of a cluster for one replica, by what is usual there.
+/// Filters and scores a cluster's nodes for one replica, normalised by the cluster's typical values.
 #[must_use]
 pub fn rank_nodes(
     sites: &[Site],
@@ -243,7 +247,7 @@ fn rank_by(
 ) -> Ranking {
     let mut weights = weighing.weights();
     if usual.is_some() {
-        // Room is load to come.
+        // `room` is future load, so it has the weight of `load`.
         weights[1] = weights[0];
     }
     let raw = |site: &Site| usual.map_or_else(|| raw_parts(site, wanted), |usual| usual.raw(site, wanted));
@@ -274,7 +278,7 @@ fn rank_by(
     Ranking { candidates }
 }
 
-/// Says where a delay was not measured. Candidates are still in the order of their sites.
+/// Adds a note to parts whose delay is estimated. `candidates` must still be in the order of `sites`.
 fn note_estimates(candidates: &mut [Candidate], sites: &[Site]) {
     for (candidate, site) in candidates.iter_mut().zip(sites) {
         let estimated =
@@ -324,7 +328,7 @@ fn raw_parts(site: &Site, wanted: &Resources) -> [Option<f64>; N] {
         let wakes = if site.free == site.capacity { idle.as_f64() } else { 0.0 };
         (dynamic + wakes) / 1_000.0
     });
-    // A cluster says what its node would draw.
+    // For a cluster, use the power reported in its bid.
     let energy = energy.or_else(|| site.draws.map(|draws| draws.as_f64() / 1_000.0));
     [
         Some(load),
@@ -348,7 +352,7 @@ fn score(
     for (part, ((name, unit), weight)) in parts.into_iter().zip(weights).enumerate() {
         let known: Vec<f64> = raws.iter().filter_map(|raw| raw[part]).collect();
         let worst = known.iter().copied().fold(0.0, f64::max);
-        // An unmeasured delay counts at least as much as the limit asked for, on every channel.
+        // An unknown delay counts as at least the limit, on every channel.
         let assumed =
             |candidate: usize| if name == "channel delay" { worst.max(partners[candidate]) } else { worst };
         let mut feasible = 0.0;
@@ -362,7 +366,7 @@ fn score(
         let mean = if feasible > 0.0 { sum / feasible } else { 0.0 };
         let usual = match usual {
             Some(usual) => usual.parts[part],
-            // Bids are scores already: small ones that differ by little are no reason to prefer a cluster.
+            // Bids are already scores: do not magnify slight differences between small ones.
             None if name == "bid" => mean.max(1.0),
             None => mean,
         };

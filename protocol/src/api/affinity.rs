@@ -1,4 +1,5 @@
-//! The fields of a pod spec that choose nodes, as rules of placement. Their meaning is that of Kubernetes' core/v1 `Affinity`.
+//! Placement rules derived from a pod spec's node selection fields, with the semantics of Kubernetes' core/v1
+//! `Affinity`.
 
 use serde_json::Value;
 
@@ -9,13 +10,14 @@ use super::selector::Selector;
 use super::warnings::is_filled;
 use crate::demands::{HOSTNAME_LABEL, ZONE_LABEL};
 
-/// The key under which a required node affinity travels among the labels that a node must have. No label can have it.
+/// Pseudo label key that carries a required node affinity among the required node labels. It is not a valid
+/// label key, so it cannot collide with one.
 pub const NODE_AFFINITY: &str = "(nodeAffinity)";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const OR: &str = " or ";
 
-/// Checks labels, read by key, against the value of [`NODE_AFFINITY`]: selectors of which one must match.
+/// Returns `true` if the labels match at least one selector in `terms`, the value of [`NODE_AFFINITY`].
 pub fn meets_affinity<'a>(terms: &str, label: impl Fn(&str) -> Option<&'a str>) -> bool {
     terms.split(OR).any(|term| term.parse::<Selector>().is_ok_and(|selector| selector.matches(&label)))
 }
@@ -30,7 +32,7 @@ fn requirement(key: &str, of: &Value) -> String {
         "DoesNotExist" => format!("!{key}"),
         "Gt" => format!("{key}>{values}"),
         "Lt" => format!("{key}<{values}"),
-        // No node meets it, and the reason shows the word.
+        // No node matches this, and the filter reason shows the unknown operator.
         unknown => format!("{key} {unknown} ({values})"),
     }
 }
@@ -40,12 +42,12 @@ impl PodSpec {
         self.other.get("affinity").unwrap_or(&Value::Null)
     }
 
-    /// Labels that `nodeName` and a required node affinity ask of a node.
+    /// Returns the node labels required by `nodeName` and by a required node affinity.
     pub(super) fn node_demands(&self) -> impl Iterator<Item = (String, String)> {
         let term = |(_, term): (usize, &Value)| {
             let labels = items(term, "matchExpressions")
                 .map(|(_, of)| requirement(of["key"].as_str().unwrap_or_default(), of));
-            // The only field there is, is the node's name.
+            // The node name is the only field that Kubernetes supports here.
             let fields = items(term, "matchFields").map(|(_, of)| requirement(HOSTNAME_LABEL, of));
             labels.chain(fields).collect::<Vec<_>>().join(",")
         };
@@ -56,7 +58,8 @@ impl PodSpec {
         name.into_iter().chain((!terms.is_empty()).then(|| (NODE_AFFINITY.to_owned(), terms.join(OR))))
     }
 
-    /// `spread` with the required anti-affinities of the service to itself. `names` are those of service and application.
+    /// Adds the service's required anti-affinities to itself to `spread`. `names` holds the service and
+    /// application names.
     pub(super) fn kept_apart(&self, names: [&str; 2], mut spread: Spread) -> Spread {
         for (_, term) in items(&self.affinity()["podAntiAffinity"], REQUIRED) {
             match own_topology(term, names) {
@@ -68,7 +71,7 @@ impl PodSpec {
         spread
     }
 
-    /// Paths of the parts of `affinity` that count for nothing.
+    /// Returns the paths of the `affinity` fields that placement ignores.
     pub(super) fn idle_affinity(&self, names: [&str; 2]) -> Vec<String> {
         let all = self.affinity();
         let whole = [
@@ -85,8 +88,8 @@ impl PodSpec {
     }
 }
 
-/// The label by which a term keeps the service's own copies apart. A pod spec comes without the labels of its template, so a
-/// selector that names the service or its application is taken to mean it.
+/// Returns the topology key of a term that spreads the service's own copies. A pod spec lacks its template's
+/// labels, so a selector that names the service or its application is assumed to select the service.
 fn own_topology<'a>(term: &'a Value, names: [&str; 2]) -> Option<&'a str> {
     let selector = &term["labelSelector"];
     let listed = items(selector, "matchExpressions").filter(|(_, of)| of["operator"] == "In");

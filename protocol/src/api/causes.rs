@@ -1,6 +1,7 @@
-//! Causes of syntax errors that a parser's message hides.
+//! Likely causes of YAML syntax errors that the parser's message does not reveal.
 
-/// Characters of web pages and word processors that look like YAML's own, with their names.
+/// Characters from web pages and word processors that resemble YAML syntax: the character, its name and its
+/// replacement.
 const LOOKALIKES: [(char, &str, &str); 9] = [
     ('\u{a0}', "a no-break space", "a space"),
     ('\u{202f}', "a narrow no-break space", "a space"),
@@ -13,7 +14,7 @@ const LOOKALIKES: [(char, &str, &str); 9] = [
     ('\u{2014}', "an em dash", "'-'"),
 ];
 
-/// A cause, and its line in the document, from 1.
+/// The cause of a syntax error, with its 1-based line in the document.
 #[derive(Debug)]
 pub(super) struct Cause {
     pub(super) line: u64,
@@ -22,7 +23,8 @@ pub(super) struct Cause {
     pub(super) hint: &'static str,
 }
 
-/// The likely cause of a syntax error in `line`. A parser may notice it some lines late, never early.
+/// Returns the likely cause of a syntax error reported at `line`. The parser may report it some lines late,
+/// never early.
 pub(super) fn of_syntax_error(text: &str, line: u64) -> Option<Cause> {
     let lines = (1..=line).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#'));
     lines
@@ -32,7 +34,8 @@ pub(super) fn of_syntax_error(text: &str, line: u64) -> Option<Cause> {
         .last()
 }
 
-/// A lookalike in the part of a line that YAML reads: indentation, key, and the blank after its colon.
+/// Finds a lookalike character in the structural part of a line: indentation, key, and the space after the
+/// colon.
 pub(super) fn lookalike(line: u64, text: &str) -> Option<Cause> {
     let structure = text.split_once(": ").map_or(text, |(before, _)| before);
     let is_it = |c: char| LOOKALIKES.iter().find(|(lookalike, ..)| *lookalike == c);

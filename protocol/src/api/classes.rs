@@ -1,4 +1,4 @@
-//! Classes, profiles and policies a manifest chooses from.
+//! Enumerations used in manifests: classes, profiles and policies.
 
 use std::fmt;
 
@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::workload::{PartitionPolicy, RestartPolicy};
 
-/// A closed set of words.
+/// An enumeration with a fixed set of string values.
 pub trait Choice: Copy + Sized + 'static {
-    /// Every word, in the order of the documentation.
+    /// All values, in the order of the documentation.
     const WORDS: &'static [&'static str];
 
-    /// The value a word stands for. Words are compared exactly, as Kubernetes does.
+    /// Parses a value. The comparison is case-sensitive, as in Kubernetes.
     fn from_word(word: &str) -> Option<Self>;
 
-    /// The word.
+    /// Returns the value as written in a manifest.
     fn word(self) -> &'static str;
 }
 
@@ -57,80 +57,80 @@ macro_rules! choice {
 }
 
 choice! {
-    /// Quality of service of an application; unset is best effort.
+    /// Quality of service of an application. Defaults to `BestEffort`.
     QosClass {
-        /// First served.
+        /// Highest priority.
         Gold = "Gold",
-        /// Served before best effort.
+        /// Higher priority than best effort.
         Silver = "Silver",
-        /// Served with what is left.
+        /// Lowest priority; uses the remaining capacity.
         #[default]
         BestEffort = "BestEffort",
     }
 }
 
 choice! {
-    /// Security demanded of the nodes; unset demands none.
+    /// Security level required of nodes. Defaults to `None`.
     SecurityClass {
-        /// Highest demand.
+        /// Highest level.
         High = "High",
-        /// Above medium.
+        /// Between medium and high.
         Good = "Good",
-        /// Medium demand.
+        /// Medium level.
         Medium = "Medium",
-        /// Low demand.
+        /// Low level.
         Low = "Low",
-        /// No demand.
+        /// No requirement.
         #[default]
         None = "None",
     }
 }
 
 choice! {
-    /// Compliance demanded of where the application runs; unset is the lowest demand.
+    /// Compliance level required of the application's location. Defaults to `Low`.
     ComplianceClass {
-        /// Highest demand.
+        /// Highest level.
         High = "High",
-        /// Medium demand.
+        /// Medium level.
         Medium = "Medium",
-        /// Lowest demand.
+        /// Lowest level.
         #[default]
         Low = "Low",
     }
 }
 
 choice! {
-    /// Which failures the application is to survive; unset is low.
+    /// Failures that the application should survive. Defaults to `Low`.
     FailureTolerance {
-        /// That of a cluster: copies are kept apart among clusters, and among the nodes of each.
+        /// Cluster failure: copies are spread across clusters, and across the nodes of each.
         High = "High",
-        /// That of a node: copies are kept apart among nodes.
+        /// Node failure: copies are spread across nodes.
         Medium = "Medium",
-        /// None in particular: copies are kept apart as the profile weighs it.
+        /// No specific failure: the profile decides how much spreading counts.
         #[default]
         Low = "Low",
     }
 }
 
 choice! {
-    /// What placement weighs most; unset weighs evenly.
+    /// Main optimisation goal of placement. Defaults to `Balanced`.
     Profile {
         /// Energy and carbon.
         Greenness = "Greenness",
         /// Surviving failures of nodes, clusters and links.
         Resilience = "Resilience",
-        /// Delay of channels.
+        /// Channel latency.
         Latency = "Latency",
-        /// Price of what is used.
+        /// Price of the resources used.
         Cost = "Cost",
-        /// Everything evenly.
+        /// Equal weight for all goals.
         #[default]
         Balanced = "Balanced",
     }
 }
 
 choice! {
-    /// Whether a channel's bandwidth is reserved; unset reserves none.
+    /// Bandwidth reservation for a channel. Defaults to no reservation.
     ServiceClass {
         /// Nothing reserved.
         #[default]
@@ -141,58 +141,59 @@ choice! {
 }
 
 choice! {
-    /// What a replica may do while its node is cut off. Unset depends on the volumes, see
+    /// Behaviour of a replica while its node is cut off. The default depends on the volumes, see
     /// [`PodSpec::has_state`](super::PodSpec::has_state).
     Partition {
         /// At most one copy runs.
         #[default]
         Fence = "fence",
-        /// Runs on without asking; a second copy may run for a while.
+        /// The copy keeps running; a second copy may run for a while.
         Autonomous = "autonomous",
     }
 }
 
 choice! {
-    /// Which of two copies stays once clusters see each other again; unset keeps the original.
+    /// Selects the copy to keep when clusters reconnect and two copies exist. Defaults to `keepOriginal`.
     OnReconnect {
-        /// The one that was there first.
+        /// Keep the original copy.
         #[default]
         KeepOriginal = "keepOriginal",
-        /// The one that was started last.
+        /// Keep the most recently started copy.
         KeepNewest = "keepNewest",
-        /// The one that has run for longest without restart.
+        /// Keep the copy that has run longest without a restart.
         LongestRunning = "longestRunning",
-        /// The one with the better score.
+        /// Keep the copy with the better placement score.
         BestScore = "bestScore",
     }
 }
 
 choice! {
-    /// The start of a `fence` service after its whole cluster was off; unset asks the home.
+    /// Start-up behaviour of a `fence` service after its whole cluster was down. Defaults to `askHome`.
     ColdStart {
-        /// It waits until its home says that it has not moved meanwhile.
+        /// Wait until the home confirms that the service has not moved in the meantime.
         #[default]
         AskHome = "askHome",
-        /// It starts without the home, and may run twice if the cluster was declared lost or restored from a snapshot.
+        /// Start without the home. The service may run twice if the cluster was declared lost or restored
+        /// from a snapshot.
         Alone = "alone",
     }
 }
 
 choice! {
-    /// The kind of place that gets one replica each.
+    /// Unit that gets one replica each: node or cluster.
     Each {
-        /// Every node that has the labels.
+        /// Every node that matches the selector.
         #[default]
         Node = "node",
-        /// Every cluster that has the labels.
+        /// Every cluster that matches the selector.
         Cluster = "cluster",
     }
 }
 
 choice! {
-    /// When a finished container is started again; unset is always, as in Kubernetes.
+    /// Restart policy for exited containers. Defaults to `Always`, as in Kubernetes.
     Restart {
-        /// Whatever its exit status.
+        /// Restart regardless of the exit status.
         #[default]
         Always = "Always",
         /// Only after a non-zero exit status.

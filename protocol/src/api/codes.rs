@@ -1,6 +1,6 @@
-//! Every stable error code a user can meet, in one table: `docs/errors.md` is made from it.
+//! The table of all stable, user-facing error codes. `docs/errors.md` is generated from it.
 //!
-//! An error takes an [`ErrorCode`], and nobody else can make one: a code that is not in the table does not compile.
+//! Errors take an [`ErrorCode`], which only this module can construct, so an unlisted code does not compile.
 
 use std::fmt::{self, Write as _};
 
@@ -15,7 +15,7 @@ pub struct ErrorCode {
 }
 
 impl ErrorCode {
-    /// The code as it is written, such as `app-not-found`.
+    /// Returns the code as text, such as `app-not-found`.
     #[must_use]
     pub const fn word(self) -> &'static str {
         self.word
@@ -36,7 +36,7 @@ macro_rules! codes {
                 ErrorCode { word: $word, exit: $exit, cause: $cause, left: $left, next: $next };
         )+
 
-        /// All codes, by name.
+        /// All codes, sorted by name.
         pub const ALL: &[ErrorCode] = &[$($name),+];
     };
 }
@@ -203,7 +203,7 @@ codes! {
         next: "see whether another fleet runs there: `codeco context list`".
 }
 
-/// The table for people, as in `docs/errors.md`.
+/// Renders the table as Markdown for `docs/errors.md`.
 #[must_use]
 pub fn markdown() -> String {
     let mut text = String::from(

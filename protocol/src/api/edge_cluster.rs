@@ -1,5 +1,5 @@
-//! A Kubernetes cluster of the fleet, as an object in that cluster itself: its operators say there what the fleet may do,
-//! and read how it stands, also while no hub can be reached.
+//! The `EdgeCluster` custom resource, stored in the cluster that it describes. Operators use it to set the
+//! fleet's authority and to read the cluster's status, even while no hub is reachable.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,56 +7,56 @@ use serde::{Deserialize, Serialize};
 use super::ShadowReport;
 use crate::authority::Authority;
 
-/// What operators say.
+/// Settings made by the cluster's operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EdgeClusterSpec {
-    /// What the fleet may do with pods that are not its own: `observe` (nothing; `status.shadow` tells what it would have
-    /// done), `place` (give nodes to pods that ask for it with their schedulerName), or `move` (end pods for more important
-    /// ones, too).
+    /// Authority of the fleet over pods that it does not manage: `observe` (none; `status.shadow` reports the
+    /// placements it would have made), `place` (schedule pods that name it in their schedulerName), or `move`
+    /// (also preempt pods for more important ones).
     #[serde(default)]
     pub authority: Authority,
 }
 
-/// How it stands, in the words of its lead.
+/// Cluster status, as reported by its lead.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EdgeClusterStatus {
-    /// Generation of the object that was read last.
+    /// Most recent generation of the object that the lead has read.
     pub observed_generation: i64,
-    /// What the fleet does by now.
+    /// Authority currently in effect.
     pub authority: Authority,
-    /// Node whose agent decides.
+    /// Node whose agent is the lead.
     pub lead: String,
-    /// Nodes ready, of those with an agent: `3/4`.
+    /// Ready nodes out of all nodes with an agent, such as `3/4`.
     pub nodes: String,
-    /// Free processor, of all that its agents offer.
+    /// Free CPU out of the total that the agents offer.
     pub cpu: String,
-    /// Free memory, of all that its agents offer.
+    /// Free memory out of the total that the agents offer.
     pub memory: String,
-    /// Replicas of the fleet in it.
+    /// Number of the fleet's replicas in this cluster.
     pub replicas: u32,
-    /// Conditions as Kubernetes has them.
+    /// Standard Kubernetes conditions.
     pub conditions: Vec<StatusCondition>,
-    /// What would have been, had the fleet placed the pods of others.
+    /// Expected outcome if the fleet had placed the pods that it does not manage.
     pub shadow: ShadowReport,
 }
 
-/// A condition of an object of Kubernetes.
+/// A status condition of a Kubernetes object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusCondition {
-    /// What it is about, such as `Ready`.
+    /// Condition type, such as `Ready`.
     #[serde(rename = "type")]
     pub kind: String,
     /// `True` or `False`.
     pub status: String,
-    /// Why, in one word.
+    /// Machine-readable reason, in one word.
     pub reason: String,
-    /// Why, for people.
+    /// Human-readable explanation.
     pub message: String,
-    /// Since when it is so.
+    /// Time of the last status change.
     pub last_transition_time: String,
-    /// Generation of the object that it is about.
+    /// Generation of the object that the condition refers to.
     pub observed_generation: i64,
 }

@@ -1,11 +1,11 @@
-//! One thing wrong with a manifest: where, what was found, what was expected.
+//! The error type for manifests: location, found value and expected value.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One thing wrong with a manifest. Nothing of the file was applied.
+/// One error in a manifest. Nothing in the file was applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestError {
@@ -13,16 +13,16 @@ pub struct ManifestError {
     pub file: String,
     /// Number of the document in the file, from 1; empty documents are not counted. 0 is the file as a whole.
     pub document: u32,
-    /// Line in the file, from 1, where the parser knows it.
+    /// Line in the file, from 1, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<u64>,
     /// Path of the field, such as `spec.codecoapp-msspec[1].serviceName`; empty for the document as a whole.
     pub field: String,
-    /// What was found there; `nothing` if it is missing.
+    /// The value found; `nothing` if the field is missing.
     pub found: String,
-    /// What would have been right.
+    /// Description of a valid value.
     pub expected: String,
-    /// What to do, where there is more to say than what was expected.
+    /// Suggested fix, if `expected` is not enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }

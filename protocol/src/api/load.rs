@@ -1,4 +1,4 @@
-//! Manifests from the text of a file: YAML or JSON, any number of documents, lists of them.
+//! Loads manifests from the text of a file: YAML or JSON, with any number of documents or lists of documents.
 
 use std::collections::BTreeSet;
 
@@ -13,23 +13,22 @@ use super::read::app::read_app;
 use super::read::{Node, Problem, QUOTE_IT, Report};
 use super::tree::{Chunk, TreeError, parse, split, split_json};
 
-/// Most bytes of one file.
+/// Maximum file size in bytes.
 pub const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most documents of one file, and most items of a list.
+/// Maximum number of documents in a file, and of items in a list.
 pub const FILE_DOCUMENTS_MAX: usize = 4_096;
-/// Most errors told of one file.
+/// Maximum number of errors reported for one file.
 pub const FILE_ERRORS_MAX: usize = 64;
 
-/// Documents of the largest size that a file may weigh once its aliases are written out.
+/// Maximum size of a file after alias expansion, in multiples of the maximum document size.
 const FILE_WEIGHT_MAX: f64 = 64.0;
-/// Most bytes read again to tell the lines of errors; errors after that come without.
+/// Maximum number of bytes re-parsed to find the line numbers of errors. Later errors have no line number.
 const SEARCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// Reads every application of a file. `file_name` appears in messages.
 ///
 /// # Errors
-/// Everything wrong that could be found, in the order of the file. Either all documents are right or none is
-/// returned.
+/// Returns all errors found, in file order. If any document is invalid, no application is returned.
 pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec<ManifestError>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let whole = |found: String, expected: String| ManifestError {
@@ -78,7 +77,8 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
     if file.errors.is_empty() { Ok(file.apps) } else { Err(file.errors) }
 }
 
-/// JSON is nearly YAML, but tabs may indent it and its own parser says more. A file's name decides only for broken text.
+/// Returns `true` if the text should be parsed as JSON. JSON is nearly YAML, but it allows tab indentation
+/// and its own parser gives better errors. The file name only decides for text that does not parse.
 fn is_json(file_name: &str, text: &str) -> bool {
     let named = file_name.rsplit_once('.').is_some_and(|(_, end)| end.eq_ignore_ascii_case("json"));
     let parses =
@@ -90,15 +90,15 @@ fn is_json(file_name: &str, text: &str) -> bool {
 struct File<'a> {
     name: &'a str,
     json: bool,
-    /// Documents with content so far.
+    /// Number of non-empty documents so far.
     documents: u32,
-    /// Their size, in documents of the largest size.
+    /// Total size of the documents, in multiples of the maximum document size.
     weight: f64,
     apps: Vec<CodecoApp>,
     errors: Vec<ManifestError>,
-    /// Bytes that may still be read again to find lines.
+    /// Remaining budget of bytes to re-parse for line numbers.
     search_bytes: usize,
-    /// Namespace and name of those before.
+    /// Namespace and name of each application read so far.
     seen: BTreeSet<(String, String)>,
 }
 
@@ -135,7 +135,7 @@ impl File<'_> {
         self.errors.append(&mut errors);
     }
 
-    /// A problem with its line, and with what only the text can tell.
+    /// Converts a problem to an error, adding its line number and details that are only in the source text.
     fn located(&mut self, chunk: Chunk<'_>, problem: Problem) -> ManifestError {
         let Problem { path, mut found, expected, mut hint } = problem;
         // Each search reads the document again.

@@ -1,5 +1,5 @@
-//! Finds the line of a field. The YAML parser tells places only with errors, so this walks to the field and fails
-//! there on purpose.
+//! Finds the line of a field. The YAML parser only reports positions in errors, so this module walks to the
+//! field and fails there on purpose.
 
 use std::cell::Cell;
 use std::fmt;
@@ -11,14 +11,14 @@ use super::read::{Path, Segment};
 
 const HERE: &str = "here";
 
-/// The line, from 1, of the field's key in a YAML document; of what encloses it if it is missing.
+/// Returns the 1-based line of the field's key in a YAML document, or of its parent if the field is missing.
 pub(super) fn line_of(text: &str, path: &Path) -> Option<u64> {
     let segments = path.segments();
     let error = Walk(&segments, None).deserialize(serde_yaml_ng::Deserializer::from_str(text)).err()?;
     u64::try_from(error.location()?.line()).ok()
 }
 
-/// A number or a boolean as it was typed.
+/// Returns the source text of a number or boolean.
 pub(super) fn typed_at(text: &str, path: &Path) -> Option<String> {
     let typed = Cell::new(None);
     // Every walk ends in an error.
@@ -26,7 +26,7 @@ pub(super) fn typed_at(text: &str, path: &Path) -> Option<String> {
     typed.take()
 }
 
-/// The rest of the way, and where to note the text at its end.
+/// The remaining path, and an optional cell that receives the source text at its end.
 struct Walk<'a>(&'a [Segment], Option<&'a Cell<Option<String>>>);
 
 impl<'de> DeserializeSeed<'de> for Walk<'_> {
@@ -47,7 +47,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
         f.write_str(HERE)
     }
 
-    // Scalars are left to the default methods: all of them fail, here.
+    // Scalars use the default methods, which all fail at the current position.
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
         let Some((Segment::Index(index), rest)) = self.0.split_first() else {

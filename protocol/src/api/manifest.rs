@@ -1,8 +1,8 @@
-//! The CODECO application model as people write it: the custom resource `CodecoApp`.
+//! The CODECO application model as users write it: the custom resource `CodecoApp`.
 //!
-//! Texts stay as they were written (quantities too), so that reading and writing a manifest changes nothing;
-//! [`super::resolve`] turns them into typed units. Field names and quirks follow the published CRD,
-//! `codecoapps.codeco.he-codeco.eu`; `spec.placement` is ours.
+//! Strings, including quantities, are kept as written, so a manifest round-trips unchanged;
+//! [`super::resolve`] converts them to typed units. Field names and quirks follow the published CRD,
+//! `codecoapps.codeco.he-codeco.eu`; `spec.placement` is this project's extension.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use super::placement::Placement;
 use super::pod::PodSpec;
 use super::read;
 
-/// The one `apiVersion` read.
+/// The only supported `apiVersion`.
 pub const API_VERSION: &str = "codeco.he-codeco.eu/v1alpha1";
-/// The one `kind` read.
+/// The only supported `kind`.
 pub const KIND: &str = "CodecoApp";
-/// Namespace of a manifest that names none.
+/// Default namespace.
 pub const NAMESPACE_DEFAULT: &str = "default";
-/// Most services of an application.
+/// Maximum number of services in an application.
 pub const SERVICES_MAX: usize = 64;
-/// Most channels that leave one service.
+/// Maximum number of outgoing channels of a service.
 pub const CHANNELS_PER_SERVICE_MAX: usize = 64;
 
 /// An application: services and the channels between them.
@@ -35,12 +35,13 @@ pub struct CodecoApp {
     pub kind: String,
     /// Name, namespace, labels.
     pub metadata: Metadata,
-    /// What is wanted.
+    /// Desired state.
     pub spec: AppSpec,
 }
 
 impl<'de> Deserialize<'de> for CodecoApp {
-    /// Checks like [`super::load_manifests`]: what comes from another program is no better than what people write.
+    /// Validates like [`super::load_manifests`]: input from another program is trusted no more than
+    /// hand-written input.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         read::from_serde(deserializer, read::app::read_app)
     }
@@ -62,35 +63,35 @@ pub struct Metadata {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// What is wanted of an application.
+/// Desired state of an application.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AppSpec {
-    /// Name under which channels of the manifest may speak of this application; the metadata's name does as well.
+    /// Name by which channels may refer to this application. `metadata.name` is also accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app_name: Option<String>,
     /// Quality of service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub qos_class: Option<QosClass>,
-    /// Security demanded.
+    /// Required security level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_class: Option<SecurityClass>,
-    /// Compliance demanded.
+    /// Required compliance level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compliance_class: Option<ComplianceClass>,
-    /// Per cent of the most energy of the infrastructure, 0 to 100, as text.
+    /// Energy limit as a percentage of the infrastructure's maximum, 0 to 100, as a string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app_energy_limit: Option<String>,
-    /// How well failures are borne.
+    /// Failures that the application should survive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app_failure_tolerance: Option<FailureTolerance>,
-    /// What placement weighs most.
+    /// Main optimisation goal of placement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub performance_profile: Option<Profile>,
     /// The services, 1 to [`SERVICES_MAX`].
     #[serde(rename = "codecoapp-msspec")]
     pub services: Vec<ServiceSpec>,
-    /// Replicas, where they may run, and what a partition may cost.
+    /// Replica counts, placement constraints and partition behaviour.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
 }
@@ -101,22 +102,22 @@ pub struct AppSpec {
 pub struct ServiceSpec {
     /// Name, unique in the application (RFC 1123 label).
     pub service_name: String,
-    /// What each replica runs.
+    /// Pod spec of each replica.
     #[serde(rename = "podspec")]
     pub pod_spec: PodSpec,
-    /// Channels that leave this service, at most [`CHANNELS_PER_SERVICE_MAX`].
+    /// Outgoing channels of this service, at most [`CHANNELS_PER_SERVICE_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub service_channels: Vec<Channel>,
 }
 
-/// A directed demand for traffic to another service.
+/// One-way traffic requirements to another service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Channel {
-    /// Name, unique among the channels of its service; made of the two services if unset.
+    /// Name, unique among the service's channels. Defaults to a name built from the two service names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub channel_name: Option<String>,
-    /// Whether bandwidth is reserved.
+    /// Bandwidth reservation class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_class: Option<ServiceClass>,
     /// The receiver.
@@ -130,33 +131,33 @@ pub struct Channel {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OtherService {
-    /// Another application; unset is this one.
+    /// Application of the receiver. Defaults to this application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app_name: Option<String>,
-    /// The service.
+    /// Name of the receiving service.
     pub service_name: String,
-    /// Port it listens on.
+    /// Port that the receiver listens on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
 }
 
-/// Demands of a channel, all quantities as text.
+/// Requirements of a channel. All quantities are strings.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ChannelSettings {
-    /// Least bandwidth in bit/s (`5M`).
+    /// Minimum bandwidth in bit/s (`5M`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_bandwidth: Option<String>,
-    /// The same under the name newer manifests use.
+    /// Alias of `minBandwidth`, used by newer manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
-    /// Longest one-way delay (`10s`, `10e-3`; seconds when bare).
+    /// Maximum one-way delay (`10s`, `10e-3`; seconds if no unit is given).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_delay: Option<String>,
     /// Size of a frame in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub frame_size: Option<String>,
-    /// Time between two frames (seconds when bare).
+    /// Time between two frames (seconds if no unit is given).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub send_interval: Option<String>,
 }

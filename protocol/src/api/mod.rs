@@ -1,5 +1,5 @@
-//! Types people see: the manifest, the objects of the HTTP API, and what the command line prints. All serde, all
-//! with a JSON schema; machines exchange other types, see the crate's documentation.
+//! User-facing types: the manifest, the objects of the HTTP API, and command-line output. All use serde and
+//! have a JSON schema. Members exchange other types; see the crate documentation.
 //!
 //! A manifest goes text → [`load_manifests`] → [`CodecoApp`] → [`CodecoApp::resolve`] → [`ResolvedApp`].
 

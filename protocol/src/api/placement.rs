@@ -1,4 +1,5 @@
-//! `spec.placement`: replicas, where they may run, and what a partition may cost. Ours, and optional throughout.
+//! `spec.placement`: replica counts, placement constraints and partition behaviour. It extends the published
+//! CRD, and every field is optional.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +9,20 @@ use serde::Serialize;
 
 use super::classes::{ColdStart, Each, OnReconnect, Partition};
 
-/// Most replicas of one service.
+/// Maximum number of replicas of one service.
 pub const REPLICAS_PER_SERVICE_MAX: u32 = 256;
-/// Most replicas of one application.
+/// Maximum number of replicas of one application.
 pub const REPLICAS_PER_APP_MAX: u32 = 1_000;
-/// Replicas of a service that says nothing.
+/// Default number of replicas of a service.
 pub const REPLICAS_DEFAULT: u32 = 1;
-/// Copies of a service that says nothing about it which may be away at a time.
+/// Default number of a service's copies that may be unavailable at a time.
 pub const MAX_UNAVAILABLE_DEFAULT: u32 = 1;
-/// Most regions in a residency.
+/// Maximum number of regions in `residency`.
 pub(super) const RESIDENCY_MAX: usize = crate::demands::REGIONS_MAX;
-/// Most labels in a selector.
+/// Maximum number of labels in a selector.
 pub const SELECTOR_LABELS_MAX: usize = 32;
 
-/// Rules for every service, and rules for single ones, which win field by field.
+/// Placement rules for all services, and per-service rules that override them field by field.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Placement {
@@ -31,72 +32,75 @@ pub struct Placement {
     /// Rules by service name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, PlacementRules>,
-    /// How long the application's home may be silent before another member becomes its home; unset is for ever. Only
-    /// where no service is fenced.
+    /// Time for which the application's home may be unreachable before another member adopts the application.
+    /// Defaults to never. Only allowed if no service uses `fence`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt_after: Option<String>,
 }
 
-/// Where replicas may run, and what a partition may cost.
+/// Placement constraints and partition behaviour of replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PlacementRules {
-    /// How many copies, 0 to [`REPLICAS_PER_SERVICE_MAX`]; unset is [`REPLICAS_DEFAULT`].
+    /// Number of replicas, 0 to [`REPLICAS_PER_SERVICE_MAX`]. Defaults to [`REPLICAS_DEFAULT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
     /// One replica for each matching node or cluster, in place of `replicas`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<Each>,
-    /// Variables by place: `CLUSTER`, or with `each: node` also `CLUSTER/NODE`.
+    /// Variables per location, keyed by `CLUSTER` or, with `each: node`, also by `CLUSTER/NODE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub values: Option<BTreeMap<String, BTreeMap<String, String>>>,
-    /// Times at which a job runs, as in a crontab, in UTC.
+    /// Schedule of a job, in cron format, in UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
-    /// Time that a copy must have run well to count as ready; unset is a moment without a probe, and none with one.
+    /// Time for which a copy must be healthy to count as ready. Defaults to a short delay without a probe,
+    /// and to zero with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_ready: Option<String>,
     /// Labels a cluster must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_selector: Option<BTreeMap<String, String>>,
-    /// Labels a node must have, beside those of the pod spec.
+    /// Labels a node must have, in addition to the pod spec's `nodeSelector`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_selector: Option<BTreeMap<String, String>>,
-    /// Regions (`topology.kubernetes.io/region`) its copies, and so its data, may be in, at most sixteen.
+    /// Regions (`topology.kubernetes.io/region`) allowed to hold the service's copies and therefore its data.
+    /// At most 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub residency: Option<Vec<String>>,
-    /// How close together copies may be.
+    /// Limits on the number of copies per node, zone and cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<Spread>,
-    /// What a copy may do while cut off.
+    /// Behaviour of a copy while its node is cut off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_policy: Option<Partition>,
-    /// How long a silent cluster keeps its right to a replica; unset is for ever.
+    /// Time for which an unreachable cluster keeps its right to run a replica. Defaults to no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_after: Option<String>,
-    /// Which of two copies stays.
+    /// Selects the copy to keep if two exist after a partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_reconnect: Option<OnReconnect>,
-    /// The start of a `fence` service after its whole cluster was off.
+    /// Start-up behaviour of a `fence` service after its whole cluster was down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold_start: Option<ColdStart>,
-    /// How many copies a change or a drain may take away at a time.
+    /// Limit on the copies that an update or a drain may make unavailable at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disruption_budget: Option<DisruptionBudget>,
 }
 
-/// How many copies of a service may be away at a time because somebody wanted it so.
+/// Limit on the copies of a service that voluntary disruptions may make unavailable at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DisruptionBudget {
-    /// 0 to [`REPLICAS_PER_SERVICE_MAX`]; unset is [`MAX_UNAVAILABLE_DEFAULT`]. With 0 no copy is stopped before another
-    /// one is ready, which services that must be stopped first (`fence`) cannot have.
+    /// Maximum number of unavailable copies, 0 to [`REPLICAS_PER_SERVICE_MAX`]. Defaults to
+    /// [`MAX_UNAVAILABLE_DEFAULT`]. With 0, no copy is stopped before its replacement is ready; this is
+    /// impossible for `fence` services, which must stop first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_unavailable: Option<u32>,
 }
 
 impl PlacementRules {
-    /// These rules, with gaps filled from `general`.
+    /// Returns these rules, with unset fields taken from `general`.
     #[must_use]
     pub fn over(&self, general: &PlacementRules) -> PlacementRules {
         PlacementRules {
@@ -119,31 +123,31 @@ impl PlacementRules {
 }
 
 impl Placement {
-    /// How many copies of `service` may be away at a time.
+    /// Returns the number of copies of `service` that may be unavailable at a time.
     #[must_use]
     pub fn max_unavailable(&self, service: &str) -> u32 {
         let budget = self.rules_for(service).disruption_budget;
         budget.and_then(|budget| budget.max_unavailable).unwrap_or(MAX_UNAVAILABLE_DEFAULT)
     }
 
-    /// The rules that hold for `service`.
+    /// Returns the effective rules for `service`.
     #[must_use]
     pub fn rules_for(&self, service: &str) -> PlacementRules {
         self.services.get(service).map_or_else(|| self.all.clone(), |own| own.over(&self.all))
     }
 }
 
-/// Most copies of one service in one place; hard limits, unset is no limit.
+/// Hard limits on the copies of one service per topology domain. Unset means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, JsonSchema, Encode, Decode)]
 #[serde(rename_all = "camelCase")]
 pub struct Spread {
-    /// On one node.
+    /// Maximum copies per node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_per_node: Option<u32>,
-    /// In one cluster.
+    /// Maximum copies per cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_per_cluster: Option<u32>,
-    /// In one zone (node label `topology.kubernetes.io/zone`).
+    /// Maximum copies per zone (node label `topology.kubernetes.io/zone`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_per_zone: Option<u32>,
 }

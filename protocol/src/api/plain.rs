@@ -1,15 +1,16 @@
-//! The parts of a pod spec that the runtime `process` cannot do. Hubs warn by these lists, and nodes refuse by them.
+//! Pod spec features that the `process` runtime does not support. Hubs use these lists for warnings, nodes
+//! for refusals.
 
 use serde_json::Value;
 
 use super::warnings::is_filled;
 
-/// Sources of a variable, and the fields of a pod, that a plain machine has.
+/// Variable sources and pod fields that are available without Kubernetes.
 const SOURCES: [&str; 3] = ["secretKeyRef", "configMapKeyRef", "fieldRef"];
 const POD_FIELDS: [&str; 3] = ["metadata.name", "metadata.namespace", "spec.nodeName"];
-/// Kinds of volume that are folders there.
+/// Volume types that the `process` runtime provides as directories.
 const VOLUMES: [&str; 5] = ["emptyDir", "hostPath", "persistentVolumeClaim", "secret", "configMap"];
-/// Of a security context, what it does.
+/// Security context fields that the `process` runtime supports.
 const USER: [&str; 3] = ["runAsUser", "runAsGroup", "runAsNonRoot"];
 const IGNORED_OF_POD: [&str; 8] = [
     "activeDeadlineSeconds",
@@ -22,12 +23,12 @@ const IGNORED_OF_POD: [&str; 8] = [
     "subdomain",
 ];
 
-/// The items of a list in a pod spec, with their numbers; none where there is no list.
+/// Iterates over the list at `key`, with indices. Yields nothing if the value is not a list.
 pub fn items<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
     of[key].as_array().into_iter().flatten().enumerate()
 }
 
-/// Paths of the fields without which a replica must not start, and which only Kubernetes can supply.
+/// Returns the paths of fields that a replica requires and only Kubernetes can provide.
 #[must_use]
 pub fn needs_kubernetes(pod: &Value) -> Vec<String> {
     let mut needs: Vec<String> = ["initContainers", "resourceClaims"]
@@ -56,7 +57,7 @@ fn is_plain_source(from: &Value) -> bool {
 }
 
 fn is_plain_mount(pod: &Value, mount: &Value) -> bool {
-    // A mount of a volume that is not there is wrong everywhere.
+    // A mount of an undefined volume is invalid in every runtime.
     let Some((_, volume)) = items(pod, "volumes").find(|(_, volume)| volume["name"] == mount["name"]) else {
         return true;
     };
@@ -64,7 +65,8 @@ fn is_plain_mount(pod: &Value, mount: &Value) -> bool {
     VOLUMES.iter().any(is_folder) && !is_filled(&mount["subPathExpr"])
 }
 
-/// Paths of the fields that a replica runs without. `limits`: every such node can set limits of processor and memory.
+/// Returns the paths of fields that the `process` runtime ignores. `limits` is true if all its nodes can
+/// enforce CPU and memory limits.
 #[must_use]
 pub fn ignored_by_processes(pod: &Value, limits: bool) -> Vec<String> {
     let security = |of: &Value, prefix: &str| {
@@ -79,7 +81,7 @@ pub fn ignored_by_processes(pod: &Value, limits: bool) -> Vec<String> {
         let prefix = format!("containers[{at}].");
         ignored.extend(security(container, &prefix));
         let amounts = container["resources"]["limits"].as_object().into_iter().flat_map(|all| all.keys());
-        // Extended resources are only counted, by every runtime.
+        // Every runtime only counts extended resources, so they are not reported.
         let idle = amounts
             .filter(|name| !(name.contains('/') || (limits && matches!(name.as_str(), "cpu" | "memory"))));
         ignored.extend(idle.map(|name| format!("{prefix}resources.limits.{name:.64}")));

@@ -12,29 +12,29 @@ use super::read;
 use crate::resources::{EXTENDED_MAX, Resources};
 use crate::units::{Bytes, MilliCpu};
 
-/// Most containers of one replica.
+/// Maximum number of containers in a replica.
 pub const CONTAINERS_MAX: usize = 32;
-/// Most variables, arguments or ports of one container.
+/// Maximum number of variables, arguments or ports of one container.
 pub const CONTAINER_ITEMS_MAX: usize = 512;
-/// Time between the request to stop and the kill where the pod spec says nothing, as in Kubernetes.
+/// Default termination grace period, as in Kubernetes.
 pub const GRACE_SECONDS_DEFAULT: u64 = 30;
-/// Longest such time.
+/// Maximum termination grace period.
 pub const GRACE_SECONDS_MAX: u64 = 86_400;
-/// Processor request of a container that states neither request nor limit.
+/// CPU request of a container that states neither request nor limit.
 pub const CPU_REQUEST_DEFAULT: &str = "100m";
 /// Memory request of a container that states neither request nor limit.
 pub const MEMORY_REQUEST_DEFAULT: &str = "64Mi";
 
-/// Kinds of volume that hold nothing a restart elsewhere would lose.
+/// Volume types that hold no data that would be lost by a restart on another node.
 const STATELESS_VOLUMES: [&str; 5] = ["emptyDir", "configMap", "secret", "downwardAPI", "projected"];
 
-/// What a replica runs.
+/// Pod spec of a replica.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodSpec {
     /// Containers, 1 to [`CONTAINERS_MAX`].
     pub containers: Vec<Container>,
-    /// When finished containers start again.
+    /// Restart policy for exited containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restart_policy: Option<Restart>,
     /// Labels a node must have.
@@ -46,7 +46,7 @@ pub struct PodSpec {
     /// Volumes as they were written.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<Value>,
-    /// Scheduler the manifest was written for; kept, never obeyed.
+    /// Scheduler that the manifest was written for. Preserved but ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduler_name: Option<String>,
     /// Fields this project does not read.
@@ -55,14 +55,14 @@ pub struct PodSpec {
 }
 
 impl<'de> Deserialize<'de> for PodSpec {
-    /// Checks like [`super::load_manifests`].
+    /// Validates like [`super::load_manifests`].
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         read::from_serde(deserializer, read::pod::read_pod)
     }
 }
 
 impl PodSpec {
-    /// Whether a volume holds state that another copy must not write at the same time.
+    /// Returns `true` if a volume holds state that two copies must not write at the same time.
     #[must_use]
     pub fn has_state(&self) -> bool {
         self.volumes.iter().filter_map(Value::as_object).any(|volume| {
@@ -70,14 +70,14 @@ impl PodSpec {
         })
     }
 
-    /// The partition policy of a service that names none: fence if it has state.
+    /// Returns the default partition policy: `fence` if the pod has state.
     #[must_use]
     pub fn partition_default(&self) -> Partition {
         if self.has_state() { Partition::Fence } else { Partition::Autonomous }
     }
 
-    /// What each init container requests, in their order, and whether it is a sidecar. What cannot be read counts as nothing:
-    /// the API server of the cluster refuses it.
+    /// Returns, for each init container in order, whether it is a sidecar and its requests. Invalid
+    /// quantities count as zero, because the cluster's API server rejects them anyway.
     pub(super) fn init_requests(&self) -> Vec<(bool, Resources)> {
         let all = self.other.get("initContainers").and_then(Value::as_array).into_iter().flatten();
         let one = |container: &Value| {
@@ -90,13 +90,13 @@ impl PodSpec {
         all.take(CONTAINERS_MAX).map(one).collect()
     }
 
-    /// What running it takes beside its containers.
+    /// Returns the pod overhead: resources needed in addition to the containers' requests.
     pub(super) fn overhead(&self) -> Resources {
         self.other.get("overhead").and_then(Value::as_object).map(amounts).unwrap_or_default()
     }
 }
 
-/// Amounts by the names that Kubernetes has for resources.
+/// Parses a Kubernetes resource list.
 fn amounts(list: &Map<String, Value>) -> Resources {
     let mut sum = Resources::default();
     for (name, amount) in list {
@@ -119,7 +119,7 @@ fn amounts(list: &Map<String, Value>) -> Resources {
 pub struct Container {
     /// Name, unique in the pod (RFC 1123 label).
     pub name: String,
-    /// Image; needed where there is no command.
+    /// Container image. Required if there is no command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// Program and its first arguments.
@@ -137,7 +137,7 @@ pub struct Container {
     /// Requests and limits.
     #[serde(default, skip_serializing_if = "ResourceDemands::is_empty")]
     pub resources: ResourceDemands,
-    /// Ports it listens on.
+    /// Ports that the container listens on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<ContainerPort>,
     /// Fields this project does not read.
@@ -145,16 +145,16 @@ pub struct Container {
     pub other: Map<String, Value>,
 }
 
-/// A variable of the environment.
+/// An environment variable.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EnvVar {
     /// Name.
     pub name: String,
-    /// Value; unset is empty.
+    /// Value. Defaults to the empty string.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// Where a cluster takes the value from, as it was written.
+    /// Source of the value, as in Kubernetes. Kept as written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_from: Option<Value>,
     /// Fields this project does not read.
@@ -162,14 +162,15 @@ pub struct EnvVar {
     pub other: Map<String, Value>,
 }
 
-/// Requests and limits, quantities as text. A request not stated is the limit, then the stated default.
+/// Resource requests and limits, as quantity strings. A missing request defaults to the limit, then to the
+/// documented default.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceDemands {
-    /// What a node sets aside.
+    /// Resources that the node reserves.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub requests: BTreeMap<String, String>,
-    /// What may be used at most.
+    /// Maximum resources that the container may use.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<String, String>,
     /// Fields this project does not read.
@@ -178,13 +179,13 @@ pub struct ResourceDemands {
 }
 
 impl ResourceDemands {
-    /// Whether nothing was written.
+    /// Returns `true` if no field is set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.requests.is_empty() && self.limits.is_empty() && self.other.is_empty()
     }
 
-    /// The request for `name` as text: the request, else the limit.
+    /// Returns the request for resource `name`, falling back to its limit.
     #[must_use]
     pub fn request(&self, name: &str) -> Option<&str> {
         self.requests.get(name).or_else(|| self.limits.get(name)).map(String::as_str)

@@ -7,22 +7,22 @@ use serde_json::Value;
 use super::read::probe::read_probe;
 use super::read::{Node, Report};
 
-/// What a probe's result decides.
+/// The purpose of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProbeKind {
-    /// Until it passes no other probe is asked; if it fails the container is ended.
+    /// Other probes wait until this one passes. Failure terminates the container.
     Startup,
-    /// Whether the container is ready.
+    /// Determines if the container is ready.
     Readiness,
-    /// If it fails the container is ended.
+    /// Failure terminates the container.
     Liveness,
 }
 
 impl ProbeKind {
-    /// All of them.
+    /// All probe kinds.
     pub const ALL: [Self; 3] = [Self::Startup, Self::Readiness, Self::Liveness];
 
-    /// Its field in a container.
+    /// Returns the name of the probe's field in a container.
     #[must_use]
     pub fn field(self) -> &'static str {
         match self {
@@ -33,36 +33,36 @@ impl ProbeKind {
     }
 }
 
-/// What a probe does. A host that is `None` is the replica's own.
+/// The action of a probe. A host of `None` means the replica's own address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Check {
-    /// Runs a command, which must end with 0.
+    /// Runs a command, which must exit with 0.
     Exec(Vec<String>),
-    /// Asks for a page, whose status must be from 200 to 399.
+    /// Sends an HTTP request; the status must be from 200 to 399.
     Http {
-        /// With TLS; the certificate is not checked.
+        /// True for HTTPS. The certificate is not verified.
         tls: bool,
-        /// Host to ask.
+        /// Target host.
         host: Option<String>,
-        /// Its port.
+        /// Target port.
         port: u16,
         /// Path and query.
         path: String,
-        /// Further headers.
+        /// Additional headers.
         headers: Vec<(String, String)>,
     },
     /// Opens a connection.
     Tcp {
-        /// Host to ask.
+        /// Target host.
         host: Option<String>,
-        /// Its port.
+        /// Target port.
         port: u16,
     },
-    /// Asks by gRPC's health protocol.
+    /// Uses the gRPC health checking protocol.
     Grpc {
         /// Port of the replica.
         port: u16,
-        /// Service to ask about; empty is the server as a whole.
+        /// Service to check; empty means the whole server.
         service: String,
     },
 }
@@ -70,27 +70,28 @@ pub enum Check {
 /// One probe, defaults filled in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Probe {
-    /// What it does.
+    /// The action to perform.
     pub check: Check,
-    /// From the container's start to the first check.
+    /// Delay between the container's start and the first check.
     pub initial_delay: Duration,
-    /// Between two checks.
+    /// Interval between checks.
     pub period: Duration,
-    /// Longest check.
+    /// Timeout of one check.
     pub timeout: Duration,
-    /// Checks in a row that must pass.
+    /// Success threshold: consecutive checks that must pass.
     pub successes: u64,
-    /// Checks in a row that must fail.
+    /// Failure threshold: consecutive checks that must fail.
     pub failures: u64,
-    /// Grace of a container that is ended for it, instead of the pod's.
+    /// Overrides the pod's termination grace period if this probe terminates the container.
     pub grace: Option<Duration>,
 }
 
 impl Probe {
-    /// The probe of a container, given as in a pod spec.
+    /// Parses the probe of the given kind from a container in a pod spec.
     ///
     /// # Errors
-    /// Its first wrong field. Versions that did not read probes may have taken such a manifest.
+    /// Describes the first invalid field. Versions that did not parse probes may have accepted such a
+    /// manifest.
     pub fn of(container: &Value, kind: ProbeKind) -> Result<Option<Self>, String> {
         let report = Report::default();
         let probe = Node::root(container, &report).object().and_then(|fields| read_probe(&fields, kind));

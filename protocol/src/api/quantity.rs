@@ -1,6 +1,7 @@
-//! Kubernetes quantities (`500m`, `128Mi`, `1e6`) and spans of time (`10s`, `10e-3`) as our units.
+//! Parses Kubernetes quantities (`500m`, `128Mi`, `1e6`) and durations (`10s`, `10e-3`) into this crate's
+//! units.
 //!
-//! Exact integer arithmetic throughout; what does not divide is rounded up, so that a demand never shrinks.
+//! Uses exact integer arithmetic and rounds up, so that a request never shrinks.
 //! Grammar: <https://kubernetes.io/docs/reference/kubernetes-api/common-definitions/quantity/>.
 
 use crate::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
@@ -8,29 +9,29 @@ use crate::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 /// Longest text accepted as a quantity.
 pub const QUANTITY_LEN_MAX: usize = 64;
 
-/// Most significant digits: with the largest suffix (`Ei`) the product still fits 128 bits.
+/// Maximum number of significant digits, so that the product with the largest suffix (`Ei`) fits in 128 bits.
 const DIGITS_MAX: usize = 20;
 
-/// What is wrong with a quantity.
+/// The reason why a quantity is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QuantityProblem {
     /// Not a number with a known suffix; also NaN and infinities.
     Malformed,
     /// Below zero.
     Negative,
-    /// More than 64 bits hold in our unit.
+    /// Overflows 64 bits in the target unit.
     TooLarge,
-    /// `5m` as a span: thousandths for Kubernetes, minutes for people.
+    /// A duration such as `5m`: Kubernetes reads thousandths, people mean minutes.
     Ambiguous,
 }
 
-/// A text that is not a quantity of the kind wanted.
+/// Error for a string that is not a valid quantity of the requested kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("found {found:?}, expected {expected}")]
 pub struct QuantityError {
-    /// What was found, cut to [`QUANTITY_LEN_MAX`] characters.
+    /// The input, truncated to [`QUANTITY_LEN_MAX`] characters.
     pub found: String,
-    /// What would have been right.
+    /// Description of a valid value.
     pub expected: String,
     /// Class of the error.
     pub problem: QuantityProblem,
@@ -38,16 +39,16 @@ pub struct QuantityError {
 
 /// A unit that can be read from a manifest.
 pub trait Quantity: Sized {
-    /// What a right text looks like, for error messages.
+    /// Description of a valid value, for error messages.
     const EXPECTED: &'static str;
 
     /// Reads a quantity and rounds up to this unit.
     ///
     /// # Errors
-    /// [`QuantityError`] with what was found and what was expected; nothing else happens.
+    /// Returns a [`QuantityError`] with the input and a description of a valid value.
     fn parse_quantity(text: &str) -> Result<Self, QuantityError>;
 
-    /// What was probably meant by a text that is refused.
+    /// Suggests a correction for rejected input.
     #[must_use]
     fn hint(_text: &str) -> Option<String> {
         None
@@ -67,7 +68,7 @@ impl Quantity for Bytes {
         scaled(text, kubernetes_suffix, 0).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
     }
 
-    /// `128MB` and `128 MiB` stay refused: these texts go on to Kubernetes, which refuses them.
+    /// `128MB` and `128 MiB` only get a hint: the string is passed on to Kubernetes, which would reject it.
     fn hint(text: &str) -> Option<String> {
         let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
         let letter = unit.trim().chars().next()?.to_ascii_uppercase();
@@ -90,7 +91,7 @@ impl Quantity for Micros {
     }
 }
 
-/// Reads a whole number of things (an extended resource) written as a quantity.
+/// Parses a count (of an extended resource) written as a quantity.
 ///
 /// # Errors
 /// [`QuantityError`] as for every quantity.
@@ -98,7 +99,7 @@ pub fn parse_count(text: &str) -> Result<u64, QuantityError> {
     scaled(text, kubernetes_suffix, 0).map_err(|p| error(text, "a whole number such as 1", p))
 }
 
-/// A warning about a bandwidth such as `100m`, which is a tenth of a bit in a second.
+/// Returns a warning for a bandwidth such as `100m`, which means 0.1 bit/s.
 #[must_use]
 pub fn meant_as_mega(text: &str) -> Option<String> {
     let number = text.strip_suffix('m')?;
@@ -106,7 +107,7 @@ pub fn meant_as_mega(text: &str) -> Option<String> {
     Some(format!("{text} is {read}: m is a thousandth; did you mean {number}M?"))
 }
 
-/// One span, or the sum of several with their units as Go writes them (`1h30m`). Beside another unit `m` can only be minutes.
+/// Parses a duration, including Go's compound form (`1h30m`). Next to another unit, `m` means minutes.
 fn span(text: &str) -> Result<u64, QuantityProblem> {
     let single = scaled(text, time_suffix, 6);
     if single != Err(QuantityProblem::Malformed) || text.len() > QUANTITY_LEN_MAX {
@@ -140,7 +141,7 @@ fn error(text: &str, expected: &str, problem: QuantityProblem) -> QuantityError 
     QuantityError { found: text.chars().take(QUANTITY_LEN_MAX).collect(), expected, problem }
 }
 
-/// What a suffix multiplies by: `factor · 2^shift · 10^exponent`.
+/// The multiplier of a suffix: `factor · 2^shift · 10^exponent`.
 #[derive(Clone, Copy)]
 struct Scale {
     factor: u32,
@@ -178,7 +179,8 @@ fn kubernetes_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
     })
 }
 
-/// Kubernetes' suffixes, and the units that people and `codeco describe` write: `Mbit/s`, `Mbps`. A capital B is bytes.
+/// Accepts Kubernetes' suffixes and the units that users and `codeco describe` write: `Mbit/s`, `Mbps`. A
+/// capital B would mean bytes.
 fn rate_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
     let suffix = suffix.trim_start();
     match ["bit/s", "bps", "b/s", "bit"].iter().find_map(|unit| suffix.strip_suffix(unit)) {
@@ -236,13 +238,13 @@ fn scaled(
     let value = if exponent >= 0 {
         ten_to(exponent.unsigned_abs()).and_then(|p| product.checked_mul(p)).ok_or(TooLarge)?
     } else {
-        // A divisor beyond 128 bits leaves a rest of something: rounded up that is one.
+        // If the divisor exceeds 128 bits, the quotient is a positive fraction and rounds up to one.
         ten_to(exponent.unsigned_abs()).map_or(1, |p| product.div_ceil(p))
     };
     u64::try_from(value).map_err(|_| TooLarge)
 }
 
-/// Digits without their point, and how many stood behind it.
+/// Returns the digits as an integer, and the number of digits after the decimal point.
 fn mantissa(number: &str) -> Result<(u128, i32), QuantityProblem> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if fraction.contains('.') || (whole.is_empty() && fraction.is_empty()) {
@@ -262,8 +264,8 @@ fn mantissa(number: &str) -> Result<(u128, i32), QuantityProblem> {
     Ok((value, point))
 }
 
-/// Splits `e-3`, `E6` off what follows the digits. `E` and `Ei` alone are suffixes; a unit may follow an exponent
-/// only in spans (`10e-3s`), which the suffix tables decide.
+/// Splits an exponent (`e-3`, `E6`) off the text after the digits. `E` and `Ei` alone are suffixes. A unit
+/// may follow an exponent only in durations (`10e-3s`); the suffix tables enforce that.
 fn exponent(tail: &str) -> Result<(i32, &str), QuantityProblem> {
     let Some(after) = tail.strip_prefix(['e', 'E']) else { return Ok((0, tail)) };
     let sign_len = usize::from(after.starts_with(['+', '-']));
@@ -276,7 +278,7 @@ fn exponent(tail: &str) -> Result<(i32, &str), QuantityProblem> {
     if power.abs() > 1_000 {
         return Err(if power > 0 { QuantityProblem::TooLarge } else { QuantityProblem::Malformed });
     }
-    // Kubernetes has either an exponent or a suffix, never both; for spans a time unit may follow.
+    // Kubernetes allows an exponent or a suffix, never both. In durations a time unit may follow.
     let suffix = &after[end..];
     if matches!(suffix, "" | "s" | "ms" | "us" | "ns") {
         Ok((power, suffix))

@@ -1,4 +1,5 @@
-//! From what people wrote to what machines pass on: typed units, filled defaults, one workload per service.
+//! Converts a manifest to the form that members exchange: typed units, defaults filled in, one workload per
+//! service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -29,7 +30,7 @@ pub const ENV_APP: &str = "CODECO_APP";
 pub const ENV_SERVICE: &str = "CODECO_SERVICE";
 /// Variable with the namespace.
 pub const ENV_NAMESPACE: &str = "CODECO_NAMESPACE";
-/// Variable with the number of the copy; set by the runtime.
+/// Variable with the replica index; set by the runtime.
 pub const ENV_INDEX: &str = "CODECO_INDEX";
 /// Variable with the fencing token; set by the runtime.
 pub const ENV_FENCING_TOKEN: &str = "CODECO_FENCING_TOKEN";
@@ -50,21 +51,21 @@ pub const RESERVED_ENV: [&str; 8] = [
 pub struct ResolvedApp {
     /// Namespace.
     pub namespace: Namespace,
-    /// Name: that of the metadata.
+    /// Name, from `metadata.name`.
     pub name: AppName,
     /// Quality of service; best effort by default.
     pub qos: QosClass,
-    /// Security demanded; none by default.
+    /// Required security level; none by default.
     pub security: SecurityClass,
-    /// Compliance demanded; the lowest by default.
+    /// Required compliance level; the lowest by default.
     pub compliance: ComplianceClass,
-    /// Which failures are to be survived; none in particular by default.
+    /// Failures to survive; no specific ones by default.
     pub failure_tolerance: FailureTolerance,
-    /// What placement weighs most; balanced by default.
+    /// Main optimisation goal of placement; balanced by default.
     pub profile: Profile,
-    /// Per cent of the infrastructure's most energy; `None` is no limit.
+    /// Energy limit as a percentage of the infrastructure's maximum; `None` is no limit.
     pub energy_limit_percent: Option<u8>,
-    /// How long its home may be silent; `None` is for ever.
+    /// Time for which the home may be unreachable before adoption; `None` disables adoption.
     pub adopt_after: Option<Micros>,
     /// Services in the order of the manifest.
     pub services: Vec<ResolvedService>,
@@ -77,46 +78,46 @@ pub struct ResolvedApp {
 pub struct ResolvedService {
     /// Name.
     pub name: ServiceName,
-    /// Copies wanted; none where there is one for each place.
+    /// Desired number of replicas; zero if `each` is set.
     pub replicas: u32,
-    /// What each copy runs.
+    /// The workload of each replica.
     pub workload: WorkloadSpec,
     /// Labels a cluster must have.
     pub cluster_selector: BTreeMap<String, String>,
-    /// Labels a node must have: the pod spec's and the placement's.
+    /// Labels a node must have, from both the pod spec and the placement rules.
     pub node_selector: BTreeMap<String, String>,
-    /// Regions its copies may be in; empty is anywhere.
+    /// Allowed regions; empty means any.
     pub regions: Vec<String>,
-    /// How close together copies may be.
+    /// Limits on the number of copies per node, zone and cluster.
     pub spread: Spread,
-    /// How long a silent cluster keeps its right; `None` is for ever.
+    /// Time for which an unreachable cluster keeps its mandate; `None` is no limit.
     pub lost_after: Option<Micros>,
-    /// Which of two copies stays; the original by default.
+    /// Selects the copy to keep if two exist; the original by default.
     pub on_reconnect: OnReconnect,
-    /// How many copies a change or a drain may take away at a time; one by default.
+    /// Number of copies that an update or a drain may make unavailable at a time; one by default.
     pub max_unavailable: u32,
 }
 
 impl ResolvedApp {
-    /// Copies wanted of all services.
+    /// Returns the total desired number of replicas.
     #[must_use]
     pub fn replicas(&self) -> u32 {
         self.services.iter().map(|service| service.replicas).sum()
     }
 
-    /// The service of that name.
+    /// Returns the service with the given name.
     #[must_use]
     pub fn service(&self, name: &ServiceName) -> Option<&ResolvedService> {
         self.services.iter().find(|service| service.name == *name)
     }
 }
 
-/// Boxed: an error is large, and next to never made here.
+/// Boxed because the error is large and rarely constructed here.
 type Wrong = Box<ManifestError>;
 
 impl CodecoApp {
-    /// Everything wrong with this application. Empty for what [`super::load_manifests`] returned; one put together
-    /// by a program is checked here like any other.
+    /// Returns all validation errors. Always empty for results of [`super::load_manifests`]; use it for
+    /// applications built in code.
     #[must_use]
     pub fn check(&self) -> Vec<ManifestError> {
         let value = match serde_json::to_value(self) {
@@ -133,10 +134,10 @@ impl CodecoApp {
         report.into_problems().into_iter().map(problem).collect()
     }
 
-    /// Turns this application into typed units. `generation` is the number of this specification.
+    /// Converts this application to typed units. `generation` is the generation of this specification.
     ///
     /// # Errors
-    /// What [`CodecoApp::check`] finds.
+    /// Returns the errors from [`CodecoApp::check`].
     pub fn resolve(&self, generation: u64) -> Result<ResolvedApp, Vec<ManifestError>> {
         let errors = self.check();
         if errors.is_empty() { self.resolve_checked(generation).map_err(|e| vec![*e]) } else { Err(errors) }
@@ -338,7 +339,7 @@ impl CodecoApp {
     }
 }
 
-/// What frames of a size sent at an interval need, rounded up.
+/// Returns the bandwidth needed to send one frame per interval, rounded up.
 fn bandwidth_of(frame: Bytes, interval: Micros) -> Option<BitsPerSecond> {
     let bits_per_million_seconds = u128::from(frame.0).checked_mul(8 * 1_000_000)?;
     let interval = u128::from(interval.0);
@@ -348,7 +349,8 @@ fn bandwidth_of(frame: Bytes, interval: Micros) -> Option<BitsPerSecond> {
         .map(BitsPerSecond)
 }
 
-/// Two services may each have a channel `uplink`: in the application they are told apart by the sender.
+/// Makes a channel name unique in the application by prefixing its sender: two services may each have a
+/// channel `uplink`.
 fn unique_name(channel: &mut ChannelSpec, names: &mut BTreeSet<String>) {
     let plain = channel.name.clone();
     let mut number = 1_u32;

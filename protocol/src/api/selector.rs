@@ -1,35 +1,35 @@
-//! Selectors of labels, written as in Kubernetes: `zone=a,tier!=test,disk in (ssd,nvme),cores>3,!old`.
+//! Label selectors in Kubernetes syntax: `zone=a,tier!=test,disk in (ssd,nvme),cores>3,!old`.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// Most requirements of one selector.
+/// Maximum number of requirements in a selector.
 pub const REQUIREMENTS_MAX: usize = 64;
-/// Most values of one requirement.
+/// Maximum number of values in a requirement.
 const VALUES_MAX: usize = 64;
 /// Longest key or value.
 const TEXT_MAX: usize = 317;
 
-/// What one label must be like.
+/// A condition on one label.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LabelCondition {
-    /// One of these; `=` and `==` too.
+    /// The value is in the set. Also represents `=` and `==`.
     In(BTreeSet<String>),
-    /// None of these, or no such label; `!=` too.
+    /// The value is not in the set, or the label is absent. Also represents `!=`.
     NotIn(BTreeSet<String>),
-    /// There is one.
+    /// The label exists.
     Exists,
-    /// There is none.
+    /// The label does not exist.
     Absent,
-    /// A whole number above this one.
+    /// The value is an integer greater than this.
     Above(i64),
-    /// A whole number below this one.
+    /// The value is an integer less than this.
     Below(i64),
 }
 
 impl LabelCondition {
-    /// Whether a label's value, or that there is none, is as wanted.
+    /// Returns `true` if the label's value (`None` if absent) satisfies the condition.
     #[must_use]
     pub fn holds(&self, value: Option<&str>) -> bool {
         let number = || value.and_then(|value| value.parse::<i64>().ok());
@@ -44,7 +44,7 @@ impl LabelCondition {
     }
 }
 
-/// All of its requirements must hold.
+/// A label selector. It matches if all of its requirements hold.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Selector(Vec<(String, LabelCondition)>);
 
@@ -54,13 +54,13 @@ impl FromIterator<(String, LabelCondition)> for Selector {
     }
 }
 
-/// Why a text is no selector.
+/// Error from parsing a selector.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("selector: found {found:?}, expected {expected}")]
 pub struct SelectorError {
     /// The part that is wrong.
     pub found: String,
-    /// What would do.
+    /// Description of valid input.
     pub expected: &'static str,
 }
 
@@ -71,13 +71,13 @@ impl Extend<(String, LabelCondition)> for Selector {
 }
 
 impl Selector {
-    /// Whether labels, read by key, are as wanted.
+    /// Returns `true` if the labels, looked up by key, satisfy all requirements.
     pub fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.0.iter().all(|(key, condition)| condition.holds(label(key)))
     }
 }
 
-/// The parts between commas that are not within parentheses.
+/// Splits at commas outside parentheses.
 fn parts(text: &str) -> Vec<&str> {
     let (mut parts, mut start, mut within) = (Vec::new(), 0, false);
     for (at, c) in text.char_indices() {

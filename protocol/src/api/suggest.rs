@@ -1,8 +1,8 @@
-//! «Did you mean»: the nearest of a few known words.
+//! «Did you mean» suggestions: finds the closest of a few known words.
 
-/// The known word nearest to `word`, if it is near enough to be meant.
+/// Returns the known word closest to `word`, if it is close enough to be a typo.
 pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
-    // Long words are no slips of a known one, and the distance costs length times length.
+    // A long word is not a typo of a known one, and the distance takes quadratic time.
     if word.len() > 64 {
         return None;
     }
@@ -15,8 +15,8 @@ pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
         .map(|(_, k)| k)
 }
 
-/// The known word that `word` is a slip of: but for letter case, separators and a plural, one letter differs, or two of a
-/// long word.
+/// Returns the known word that `word` misspells. Ignoring case, separators and a plural, one character may
+/// differ, or two in a long word.
 pub(super) fn misspelt<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let fold = |text: &str| text.to_lowercase().replace(['_', '-'], "").trim_end_matches('s').to_owned();
     let folded = fold(word);

@@ -1,12 +1,12 @@
-//! Wall-clock times for people.
+//! Formatting and parsing of wall-clock times.
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::units::WallTime;
 
-/// RFC 3339 in UTC with milliseconds: `2026-11-05T08:30:00.250Z`. A time beyond the year 9999 is told in
-/// milliseconds.
+/// Formats a time as RFC 3339 in UTC with milliseconds: `2026-11-05T08:30:00.250Z`. Times after the year 9999
+/// are printed as a number of milliseconds.
 #[must_use]
 pub fn rfc3339(at: WallTime) -> String {
     let nanos = i128::from(at.0) * 1_000_000;
@@ -23,7 +23,7 @@ pub fn rfc3339(at: WallTime) -> String {
     )
 }
 
-/// Reads RFC 3339; parts of a millisecond are cut off. `None` for anything else and for times before 1970.
+/// Parses RFC 3339, truncating to milliseconds. Returns `None` for invalid input and for times before 1970.
 #[must_use]
 pub fn parse_rfc3339(text: &str) -> Option<WallTime> {
     let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;

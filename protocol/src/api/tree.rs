@@ -1,5 +1,5 @@
-//! Text to JSON trees, bounded: documents are split by hand, so that one broken document hides nothing of the next,
-//! and aliases are counted as they are written out, so that a few lines cannot become gigabytes.
+//! Parses text into JSON trees, with size limits. Documents are split before parsing, so a broken one does
+//! not hide errors in the next. Aliases are counted as they expand, so a few lines cannot become gigabytes.
 
 use std::cell::Cell;
 use std::fmt;
@@ -10,16 +10,16 @@ use serde_json::{Map, Number, Value};
 
 use super::read::{Path, Report, is_list};
 
-/// Most bytes of one document.
+/// Maximum size of one document in bytes.
 pub const DOCUMENT_BYTES_MAX: usize = 256 * 1024;
 /// Deepest nesting of lists and objects.
 pub const DOCUMENT_DEPTH_MAX: usize = 48;
-/// Most values of one document, aliases written out.
+/// Maximum number of values in one document, after alias expansion.
 pub const DOCUMENT_VALUES_MAX: usize = 50_000;
-/// Most bytes of text of one document, aliases written out.
+/// Maximum bytes of strings in one document, after alias expansion.
 pub const DOCUMENT_TEXT_MAX: usize = 1024 * 1024;
 
-/// A list of applications may be so many times as large as one document.
+/// Multiplier of the size limits for a list of applications.
 const LIST_FACTOR: usize = 16;
 
 /// One document of a file.
@@ -51,7 +51,8 @@ pub(super) fn split(text: &str) -> Vec<Chunk<'_>> {
     chunks
 }
 
-/// Splits JSON values that follow each other, as `jq` writes them. What does not parse is the last one.
+/// Splits concatenated JSON values, as `jq` writes them. After a syntax error, the remaining text is the last
+/// chunk.
 pub(super) fn split_json(text: &str) -> Vec<Chunk<'_>> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     let (mut chunks, mut start, mut lines_before) = (Vec::new(), 0, 0);
@@ -81,18 +82,19 @@ fn push_chunk<'a>(chunks: &mut Vec<Chunk<'a>>, text: &'a str, lines_before: u64)
     }
 }
 
-/// Why a text gave no tree.
+/// The reason why a document could not be parsed.
 #[derive(Debug)]
 pub(super) enum TreeError {
-    /// Not YAML, or not JSON: the parser's words.
+    /// Invalid YAML or JSON, with the parser's message.
     Syntax { message: String, line: Option<u64> },
     /// A tab where YAML wants spaces.
     Tab { line: u64 },
-    /// A limit: what was found, what is allowed.
+    /// A size limit was exceeded.
     Limit { found: String, expected: String },
 }
 
-/// Reads one document, and says how many documents of the largest size it weighs. Fields given twice are noted in `report`.
+/// Parses one document. Also returns its size as a multiple of the maximum document size. Duplicate fields
+/// are recorded in `report`.
 pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f64), TreeError> {
     let says_list = |line: &str| line.contains("kind") && line.contains("List");
     let budget =
@@ -104,7 +106,7 @@ pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f
     if text.len() > DOCUMENT_BYTES_MAX * budget.factor {
         return Err(too_long(budget.factor));
     }
-    // The parser of YAML keeps every open bracket in a list that it walks at each token: quadratic for hostile input.
+    // The YAML parser scans its list of open brackets at each token, which is quadratic on hostile input.
     if !json && text.bytes().filter(|b| matches!(b, b'[' | b'{')).count() > DOCUMENT_VALUES_MAX / 5 {
         let expected = format!("at most {}", DOCUMENT_VALUES_MAX / 5);
         return Err(TreeError::Limit { found: "too many opening brackets".to_owned(), expected });
@@ -148,7 +150,7 @@ fn read_yaml(text: &str, seed: Tree<'_>) -> Result<Value, Refusal> {
     let mut documents = serde_yaml_ng::Deserializer::from_str(text);
     let Some(document) = documents.next() else { return Ok(Value::Null) };
     let value = seed.deserialize(document).map_err(refusal)?;
-    // What follows a whole document is a slip of syntax: markers were split at before.
+    // The text was already split at document markers, so trailing content is a syntax error.
     match documents.next().map(IgnoredAny::deserialize) {
         None => Ok(value),
         Some(Err(error)) => Err(refusal(error)),
@@ -156,7 +158,7 @@ fn read_yaml(text: &str, seed: Tree<'_>) -> Result<Value, Refusal> {
     }
 }
 
-/// The line of a tab in the indentation, at the place of a syntax error or the line before.
+/// Returns the line of a tab in the indentation, if there is one on the error's line or the line before.
 fn tab_near(text: &str, line: Option<u64>) -> Option<u64> {
     let line = usize::try_from(line?).ok()?;
     [line, line.saturating_sub(1)].into_iter().find_map(|n| {
@@ -165,7 +167,8 @@ fn tab_near(text: &str, line: Option<u64>) -> Option<u64> {
     })
 }
 
-/// The parser's words without «at line 3 column 4»: its lines count from the document, ours from the file.
+/// Removes «at line 3 column 4» from a parser message: the parser counts lines within the document, not the
+/// file.
 fn without_places(message: &str) -> String {
     let parts = message.split(", ").map(|part| part.split(" at line ").next().unwrap_or(part));
     let cut: String = parts.collect::<Vec<_>>().join(", ");
@@ -174,7 +177,7 @@ fn without_places(message: &str) -> String {
 
 #[derive(Default)]
 struct Budget {
-    /// Documents that it is for.
+    /// Multiplier of the per-document limits.
     factor: usize,
     values: Cell<usize>,
     text: Cell<usize>,
@@ -282,7 +285,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 
     fn visit_f64<E: de::Error>(self, value: f64) -> Result<Value, E> {
-        // Neither JSON nor any field has a use for `.nan` and `.inf`.
+        // `.nan` and `.inf` are not valid in JSON or in any field.
         if let Some(number) = Number::from_f64(value) {
             return Ok(Value::Number(number));
         }
@@ -318,7 +321,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 }
 
-/// `<<: *defaults` as kubectl reads it: fields of the other object where this one has none.
+/// Applies a YAML merge key (`<<: *defaults`) as kubectl does: the object's own fields take precedence.
 fn merge(object: &mut Map<String, Value>) {
     let sources = match object.get("<<") {
         Some(Value::Object(_)) => object.remove("<<").map(|source| vec![source]),

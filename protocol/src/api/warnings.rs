@@ -1,4 +1,5 @@
-//! Things that a manifest may say, and most likely does not mean. These are no errors, because released versions took them.
+//! Warnings about manifest values that are valid but probably unintended. They cannot be errors, because
+//! released versions accepted them.
 
 use serde_json::{Map, Value};
 
@@ -8,15 +9,15 @@ use super::quantity::{Quantity as _, meant_as_mega};
 use super::read::known;
 use crate::units::{Bytes, Micros, MilliCpu};
 
-/// Most warnings about one service.
+/// Maximum number of warnings per service.
 const WARNINGS_MAX: usize = 16;
-/// A request of so many cores is more likely one of thousandths.
+/// A request of at least this many cores was probably meant as millicores.
 const CORES_DOUBTFUL: u64 = 100;
-/// No program runs in less.
+/// No program runs in less memory than this.
 const MEMORY_DOUBTFUL: Bytes = Bytes(1 << 16);
-/// A bare delay of so many seconds is more likely one of milliseconds.
+/// A unitless delay of at least this many seconds was probably meant as milliseconds.
 const DELAY_DOUBTFUL: Micros = Micros::from_secs(5);
-/// Fields of a pod spec that choose nodes in Kubernetes, and what does that here.
+/// Pod spec fields that placement ignores, each with its CODECO equivalent.
 const NOT_PLACED_BY: [(&str, &str); 3] = [
     ("topologySpreadConstraints", "use placement.spread"),
     ("resources", "give each container its requests"),
@@ -24,7 +25,7 @@ const NOT_PLACED_BY: [(&str, &str); 3] = [
 ];
 
 impl CodecoApp {
-    /// One sentence for each field without effect, and for each value that is most likely a slip.
+    /// Returns one warning for each field without effect and for each value that is probably a mistake.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let of_service = |service: &ServiceSpec| {
@@ -49,7 +50,7 @@ fn fields(pod: &PodSpec) -> Vec<String> {
         .map(|(field, instead)| format!("{field} counts for nothing in placement; {instead}"))
         .collect();
     let mut note_unknown = |prefix: &str, other: &Map<String, Value>, known: &[&str]| {
-        // Fields that begin with `x-` hold anchors.
+        // Fields that begin with `x-` hold YAML anchors.
         let is_unknown =
             |key: &&String| !known.contains(&key.as_str()) && !key.starts_with("x-") && *key != "replicas";
         let unknown = other.keys().filter(is_unknown).take(WARNINGS_MAX);
@@ -64,7 +65,7 @@ fn fields(pod: &PodSpec) -> Vec<String> {
     warnings
 }
 
-/// Checks that a value asks for anything: generators write `{}`, `[]` and `false` for what is unset.
+/// Returns `true` if a value is set. Generators write `{}`, `[]` and `false` for unset fields.
 pub(super) fn is_filled(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => false,

@@ -1,4 +1,4 @@
-//! What a node tells of its energy.
+//! Energy facts that a node publishes.
 
 use std::fmt;
 
@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use crate::ids::AppUid;
 use crate::units::{MicroJoules, MilliWatts};
 
-/// Most applications a node keeps account of.
+/// Maximum number of applications that a node meters.
 pub const APPS_METERED_MAX: usize = 256;
 
-/// Where a figure of energy is from; the most exact first.
+/// Source of an energy figure, most accurate first.
 #[derive(
     Debug,
     Clone,
@@ -30,16 +30,17 @@ pub const APPS_METERED_MAX: usize = 256;
 )]
 #[serde(rename_all = "lowercase")]
 pub enum EnergySource {
-    /// Kepler's counters: of a node its processors and memory, of an application its own pods.
+    /// Kepler's counters: CPU and memory for a node, the application's own pods for an application.
     Kepler,
-    /// The energy registers of the node's processors; an application's part follows from the processor it requests.
+    /// The RAPL registers of the node's CPUs. An application's share is derived from its CPU request.
     Rapl,
-    /// The node's declared power at its measured load; an application's part follows from the processor it requests.
+    /// The node's declared power curve at its measured load. An application's share is derived from its CPU
+    /// request.
     Curve,
 }
 
 impl EnergySource {
-    /// The word in metrics and views.
+    /// Returns the name used in metrics and views.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -56,30 +57,31 @@ impl fmt::Display for EnergySource {
     }
 }
 
-/// What an application has used on a node.
+/// Energy used by an application on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct AppEnergy {
-    /// Which.
+    /// The application.
     pub app: AppUid,
-    /// Where the figure is from.
+    /// Source of the figure.
     pub source: EnergySource,
-    /// How much, since the node has counted it.
+    /// Energy used since the node began metering.
     pub energy: MicroJoules,
 }
 
-/// A node's energy, in its own words. Spread when it has changed by enough to matter, so figures lag behind by a tenth.
+/// A node's energy report. Published only after a significant change, so the figures lag by up to a tenth.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct EnergyFact {
-    /// Where the figures are from; `None`: nothing is known.
+    /// Source of the figures; `None` if there are none.
     pub source: Option<EnergySource>,
-    /// Why nothing, or nothing new, is known; empty if all is well.
+    /// Reason for missing or outdated figures; empty if there is no problem.
     pub trouble: String,
-    /// Power of late.
+    /// Recent power draw.
     pub power: Option<MilliWatts>,
-    /// Power at full load, and when idle unless that is declared, as measured. `None`: nothing but what is declared is known.
+    /// Measured idle power (unless it is declared) and power at full load. `None` if only declared values are
+    /// known.
     pub range: Option<(Option<MilliWatts>, MilliWatts)>,
-    /// What the node has used since it has counted.
+    /// Energy used by the node since it began metering.
     pub node: MicroJoules,
-    /// What applications have used on it; at most [`APPS_METERED_MAX`].
+    /// Energy used per application; at most [`APPS_METERED_MAX`] entries.
     pub apps: Vec<AppEnergy>,
 }

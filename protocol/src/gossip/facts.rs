@@ -1,4 +1,4 @@
-//! The facts members spread about themselves.
+//! The facts that members publish about themselves.
 
 use std::net::SocketAddr;
 
@@ -15,52 +15,52 @@ use crate::serial::Serial;
 use crate::token::{Term, Token};
 use crate::units::WallTime;
 
-/// A member about itself.
+/// A member's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct MemberFact {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Where it can be dialled.
+    /// Address at which it can be dialled.
     pub address: Option<SocketAddr>,
     /// Version of its software.
     pub version: String,
-    /// When its process started.
+    /// Start time of its process.
     pub started: WallTime,
-    /// Whether it is ready, or why not.
+    /// Reason for not being ready; `None` if it is ready.
     pub not_ready: Option<String>,
-    /// When its certificate expires.
+    /// Expiry time of its certificate.
     pub certificate_expires: WallTime,
     /// The lead it follows, if it is a node.
     pub lead: Option<MemberId>,
-    /// Whether it hears nobody of its cluster.
+    /// True if it cannot reach any member of its cluster.
     pub cut_off: bool,
-    /// The node behind it, if it is one.
+    /// Node details, if it is a node.
     pub node: Option<NodeFacts>,
-    /// The term it obeys, if it is a node.
+    /// The term it follows, if it is a node.
     pub term: Term,
     /// Process id.
     pub pid: u32,
 }
 
-/// How far a replica has come on its node.
+/// State of a replica on its node.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReplicaState {
-    /// What the ledger says.
+    /// Phase according to the ledger.
     pub held: HeldPhase,
-    /// What the runtime says.
+    /// Phase according to the runtime.
     pub run: RunPhase,
-    /// Why, in words, where something is wrong.
+    /// Description of the problem, if there is one.
     pub message: Option<String>,
     /// Process id of its first container, where there is one.
     pub pid: Option<u32>,
-    /// How often its containers were started again.
+    /// Number of container restarts.
     pub restarts: u32,
 }
 
-/// A replica on the node that says so.
+/// A replica on the publishing node.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReplicaFact {
-    /// Which replica.
+    /// The replica.
     pub replica: ReplicaId,
     /// Namespace of its application.
     pub namespace: Namespace,
@@ -68,15 +68,15 @@ pub struct ReplicaFact {
     pub app: AppName,
     /// Generation of the specification it runs.
     pub generation: u64,
-    /// Its token.
+    /// Its fencing token.
     pub token: Token,
-    /// How far it has come.
+    /// Current state.
     pub state: ReplicaState,
-    /// Since when.
+    /// Time of the last state change.
     pub since: WallTime,
 }
 
-/// A cluster, in the words of its lead.
+/// A cluster summary, published by its lead.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ClusterFact {
     /// The cluster.
@@ -85,7 +85,7 @@ pub struct ClusterFact {
     pub lead: NodeName,
     /// The lead's term.
     pub term: Term,
-    /// Whether the lead has completed its takeover.
+    /// True if the lead has completed its takeover.
     pub ready: bool,
     /// Nodes that hold a lease.
     pub nodes_ready: u32,
@@ -93,87 +93,88 @@ pub struct ClusterFact {
     pub nodes: u32,
     /// Names of the nodes enrolled that do not answer.
     pub nodes_lost: Vec<NodeName>,
-    /// Sum over the nodes that hold a lease.
+    /// Total capacity of the nodes that hold a lease.
     pub capacity: Resources,
-    /// Sum over the nodes that hold a lease.
+    /// Total free resources of the nodes that hold a lease.
     pub free: Resources,
     /// Mandates of the cluster.
     pub mandates: u32,
     /// Labels of the cluster.
     pub labels: Vec<(String, String)>,
-    /// What its lead declares about it as a whole.
+    /// Cluster-wide properties declared by the lead.
     pub traits: ClusterTraits,
 }
 
-/// What a host is, as its own agent finds it. Found again and again, spread only when it has changed.
+/// Host properties discovered by the agent. Rescanned periodically, and published only on change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct HostFact {
-    /// What was found, by name; at most [`HOST_ITEMS_MAX`].
+    /// Discovered properties, by name; at most [`HOST_ITEMS_MAX`].
     pub found: Vec<(String, String)>,
-    /// Data sources that people have declared, by name.
+    /// Data sources declared by operators, by name.
     pub data_sources: Vec<(String, String)>,
     /// Container images the runtime has; `None` where it keeps none.
     pub images: Option<Vec<String>>,
-    /// Between two looks, in seconds: so much older than its owner's last sign of life a finding may be.
+    /// Scan interval in seconds. A property may be this much older than the member's last sign of life.
     pub every_seconds: u32,
 }
 
-/// Most findings, most data sources and most images of a host.
+/// Maximum number each of discovered properties, data sources and images of a host.
 pub const HOST_ITEMS_MAX: usize = 64;
 
-/// A voter, in the words of its lead.
+/// A voter, as reported by the lead.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct VoterFact {
     /// The member.
     pub member: MemberId,
-    /// The life of its journal in which it votes.
+    /// Incarnation of the journal with which it votes.
     pub life: Incarnation,
-    /// Whether it only votes, and never leads.
+    /// True if it only votes and never leads.
     pub witness: bool,
-    /// Whether it has answered within the last lease.
+    /// True if it has answered within the last lease.
     pub answers: bool,
 }
 
-/// Who votes in a cluster, in the words of its lead.
+/// A cluster's electorate, published by its lead.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ElectorateFact {
     /// The lead's term.
     pub term: Term,
-    /// Grows with every change.
+    /// Incremented on every change.
     pub version: u64,
     /// The voters.
     pub voters: Vec<VoterFact>,
 }
 
-/// The brake of a lead that misses most of its cluster, while it is engaged.
+/// An engaged brake, published by a lead that has lost contact with most of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct BrakeFact {
     /// The lead's term.
     pub term: Term,
     /// Nodes that are missing.
     pub missing: u32,
-    /// Nodes that are counted.
+    /// Total number of nodes counted.
     pub of: u32,
     /// Replicas that wait for their nodes.
     pub held: u32,
-    /// Since when it is engaged.
+    /// Time at which the brake engaged.
     pub since: WallTime,
 }
 
-/// A member's certificate, and how it stands with it.
+/// A member's certificate and its renewal status.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CertificateFact {
-    /// What it shows: its certificate, its cluster's issuer's if that signed it, the authority's; DER.
+    /// The DER certificate chain: the member's, the cluster issuer's (if that signed it), and the
+    /// authority's.
     pub chain: Vec<Vec<u8>>,
-    /// How often it has got a fresh one since its process started.
+    /// Number of renewals since the process started.
     pub renewals: u32,
-    /// When, the last time.
+    /// Time of the last renewal.
     pub renewed: Option<WallTime>,
-    /// The certificate with which it certifies nodes of its cluster, and its end, if it has one.
+    /// Serial and expiry of the member's issuer certificate for its cluster, if it has one.
     pub issuer: Option<(Serial, WallTime)>,
-    /// Whether its wall clock shows a time before the last it has noted.
+    /// True if the wall clock shows a time before the last recorded one.
     pub clock_unknown: bool,
-    /// Version of the list of authorities and revocations it goes by.
+    /// Version of the trust list (authorities and revocations) in use.
     pub trust: u64,
 }
 
@@ -188,7 +189,7 @@ pub enum Fact {
     Cluster(Box<ClusterFact>),
     /// The host it runs on, if it is a node.
     Host(Box<HostFact>),
-    /// Who votes in its cluster, if it is the lead.
+    /// Its cluster's electorate, if it is the lead.
     Electorate(Box<ElectorateFact>),
     /// Its certificate.
     Certificate(Box<CertificateFact>),
@@ -198,16 +199,16 @@ pub enum Fact {
     Model(Box<ModelFact>),
     /// Its cluster's gate, if it is the lead.
     Gate(Box<GateFact>),
-    /// An application it speaks for, or keeps a copy of.
+    /// An application for which it is the home or a keeper.
     App(Box<AppFact>),
-    /// Where it answers people.
+    /// Address of its HTTP API.
     Api(SocketAddr),
-    /// API tokens it has given out, if it is a hub.
+    /// API tokens it has issued, if it is a hub.
     ApiTokens(Vec<ApiTokenFact>),
-    /// Whether members of other clusters can dial it; where nothing is said, they can.
+    /// True if members of other clusters can dial it. Assumed true if the fact is absent.
     Dialable(bool),
     /// The brake of its cluster, if it is the lead and the brake is engaged.
     Brake(Box<BrakeFact>),
-    /// What a node and the applications on it have used.
+    /// Energy used by a node and its applications.
     Energy(Box<EnergyFact>),
 }

@@ -1,11 +1,11 @@
-//! Facts about homes of applications, and about who may use the API.
+//! Facts about application homes and API tokens.
 
 use bincode::{Decode, Encode};
 
 use crate::ids::{AppName, AppUid, Namespace};
 use crate::token::Epoch;
 
-/// An application, in the words of a member that speaks for it or keeps a copy of it.
+/// An application, as published by its home or a keeper.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AppFact {
     /// Uid.
@@ -14,21 +14,22 @@ pub struct AppFact {
     pub namespace: Namespace,
     /// Name.
     pub name: AppName,
-    /// The right to speak for it; its owner is the home.
+    /// Ownership epoch; the epoch's owner is the home.
     pub epoch: Epoch,
-    /// Number of the specification.
+    /// Generation of the specification.
     pub generation: u64,
-    /// Whether it is being deleted.
+    /// True if the application is being deleted.
     pub deleting: bool,
 }
 
-/// An API token, in the words of the hub that gave it out. From its hash nothing can be guessed.
+/// An API token, as published by the hub that issued it. Only its hash is included, which does not reveal the
+/// token.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ApiTokenFact {
-    /// Whose it is.
+    /// Name of the token's holder.
     pub name: String,
-    /// What it may do: `viewer`, `operator`, `admin`.
+    /// Role: `viewer`, `operator` or `admin`.
     pub role: String,
-    /// SHA-256 of its text.
+    /// SHA-256 of the token.
     pub sha256: [u8; 32],
 }

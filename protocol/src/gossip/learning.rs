@@ -1,5 +1,5 @@
-//! What members tell each other so that loads can be forecast: clipped summaries from nodes, weights from the hub, and
-//! from each lead how far it trusts them. All of it is input from a wire: whoever reads it checks it first.
+//! Facts for load forecasting: clipped load summaries from nodes, model weights from the hub, and the gate
+//! state from each lead. All of them are untrusted wire input, and must be checked before use.
 
 use bincode::{Decode, Encode};
 
@@ -7,32 +7,32 @@ use crate::ids::ClusterName;
 use crate::units::WallTime;
 use crate::wire::WireMessage;
 
-/// Steps of the past in one summary.
+/// Number of past steps in one summary.
 pub const WINDOW: usize = 24;
-/// Steps of the future that are forecast.
+/// Number of future steps that are forecast.
 pub const HORIZON: usize = 12;
-/// A whole: shares are told in thousandths, and clipped to this.
+/// 100 % load. Loads are given in thousandths and clipped to this value.
 pub const WHOLE: u16 = 1_000;
-/// Longest artefact, in bytes.
+/// Maximum size of a model artefact, in bytes.
 pub const ARTEFACT_MAX: usize = 48 << 10;
-/// Longest sentence in one of these facts, in bytes.
+/// Maximum length of a text field in these facts, in bytes.
 const TEXT_MAX: usize = 300;
-/// Most figures in one of these facts.
+/// Maximum number of loss values in one fact.
 const LOSSES_MAX: usize = 8;
 
-/// Why something of this module cannot be used.
+/// Validation error for a learning fact.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: found {found}, expected {expected}")]
 pub struct LearningError {
-    /// Which field.
+    /// The invalid field.
     pub field: &'static str,
-    /// What is there.
+    /// The value found.
     pub found: String,
-    /// What should be.
+    /// Description of a valid value.
     pub expected: String,
 }
 
-// Numbers and literals, most of them.
+// Most arguments are numbers and literals.
 #[allow(clippy::needless_pass_by_value)]
 fn wrong(field: &'static str, found: impl ToString, expected: impl ToString) -> LearningError {
     LearningError { field, found: found.to_string(), expected: expected.to_string() }
@@ -43,11 +43,11 @@ fn wrong(field: &'static str, found: impl ToString, expected: impl ToString) -> 
 pub struct LoadSeries {
     /// The last [`WINDOW`] steps, oldest first.
     pub window: Vec<u16>,
-    /// The [`HORIZON`] steps that followed this time one season ago; empty if nobody knows.
+    /// The [`HORIZON`] steps that followed this time one season ago; empty if unknown.
     pub season: Vec<u16>,
-    /// Mean over all that the node remembers.
+    /// Mean over the node's whole retained history.
     pub mean: u16,
-    /// Median over the same.
+    /// Median over the same history.
     pub median: u16,
 }
 
@@ -68,14 +68,14 @@ impl LoadSeries {
     }
 }
 
-/// A node about its load.
+/// A node's load summary.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct LoadFact {
     /// Length of a step, in milliseconds.
     pub step_ms: u32,
     /// Number of the last step in the windows: its start on the wall clock, divided by the step.
     pub newest: u64,
-    /// Processor.
+    /// CPU.
     pub cpu: LoadSeries,
     /// Memory.
     pub memory: LoadSeries,
@@ -95,7 +95,7 @@ impl LoadFact {
     }
 }
 
-/// A figure of merit by name, in millionths: mean pinball loss in shares.
+/// A named loss value: mean pinball loss, in millionths of capacity.
 pub type LossPpm = (String, u32);
 
 fn check_texts(text: &str, losses: &[LossPpm]) -> Result<(), LearningError> {
@@ -108,7 +108,7 @@ fn check_texts(text: &str, losses: &[LossPpm]) -> Result<(), LearningError> {
     Ok(())
 }
 
-/// The weights of a model, as they travel and as they lie on disk.
+/// The weights of a model, in their wire and disk format.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Weights {
     /// Inputs.
@@ -127,26 +127,26 @@ impl WireMessage for Weights {
     crate::codec!();
 }
 
-/// A model, in the words of the hub that trained it.
+/// A model, published by the hub that trained it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ModelFact {
-    /// Grows with each that is published; 0 while there is none.
+    /// Incremented for each published model; 0 while there is none.
     pub version: u64,
     /// An encoded [`Weights`]; empty while there is none.
     pub artefact: Vec<u8>,
     /// CRC-32 of the artefact.
     pub checksum: u32,
-    /// When it was published.
+    /// Time of publication.
     pub at: WallTime,
-    /// Windows it was trained on.
+    /// Number of windows that the model was trained on.
     pub windows: u32,
-    /// Nodes these came from.
+    /// Number of nodes that supplied those windows.
     pub nodes: u32,
     /// Length of a step, in milliseconds.
     pub step_ms: u32,
-    /// Its loss and that of each baseline, on windows it was not trained on.
+    /// Loss of the model and of each baseline, on held-out windows.
     pub losses: Vec<LossPpm>,
-    /// What the learner does now.
+    /// The learner's current activity.
     pub doing: String,
 }
 
@@ -170,37 +170,37 @@ impl WireMessage for ModelFact {
     crate::codec!();
 }
 
-/// How far a lead trusts forecasts.
+/// State of the gate that decides if a lead uses forecasts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum GateState {
-    /// Learning is switched off here.
+    /// Learning is disabled in this cluster.
     Off,
-    /// There is no model to judge.
+    /// There is no model to evaluate.
     NoModel,
-    /// Forecasts are made and judged, and change nothing.
+    /// Forecasts are made and evaluated, but do not affect placement.
     Shadow,
-    /// Forecasts are a part of scores.
+    /// Forecasts contribute to placement scores.
     Active,
 }
 
-/// The gate of a cluster, in the words of its lead.
+/// A cluster's gate, published by its lead.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct GateFact {
     /// The cluster.
     pub cluster: ClusterName,
-    /// How it stands.
+    /// Current state.
     pub state: GateState,
-    /// Version of the model that is active, or judged if none is.
+    /// Version of the active model, or of the model under evaluation if none is active.
     pub version: u64,
-    /// Version of a newer model that is judged beside the active one.
+    /// Version of a newer model that is evaluated alongside the active one.
     pub trial: Option<u64>,
-    /// Since when it stands so.
+    /// Time of the last state change.
     pub since: WallTime,
-    /// Why.
+    /// Reason for the state.
     pub reason: String,
-    /// Rounds of forecasts that have come due and are remembered.
+    /// Number of retained forecast rounds that could be compared with the actual load.
     pub rounds: u32,
-    /// Loss of the model and of each baseline over these.
+    /// Loss of the model and of each baseline over those rounds.
     pub losses: Vec<LossPpm>,
     /// Share of loads at or below their forecast P95, in thousandths.
     pub coverage: u16,

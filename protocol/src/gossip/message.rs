@@ -1,4 +1,4 @@
-//! What gossip says on the wire.
+//! Wire messages of the gossip protocol.
 
 use std::net::SocketAddr;
 
@@ -9,43 +9,44 @@ use crate::coordinate::Coordinate;
 use crate::ids::{Identity, MemberId};
 use crate::wire::WireMessage;
 
-/// Which life of a member is meant, and how often it has contradicted its death in it. A later one voids whatever was
-/// said of an earlier one (the incarnation of SWIM, Das et al. 2002).
+/// Identifies a life of a member and counts its refutations in that life. A higher value overrides all rumors
+/// about a lower one, like SWIM's incarnation number (Das et al. 2002).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub struct Life {
-    /// When its process started; grows from life to life.
+    /// Start time of the process; increases with each life.
     pub started: u64,
-    /// How often it has contradicted.
+    /// Number of suspicions refuted in this life.
     pub refutations: u32,
 }
 
-/// «Are you there?» and its answer; travels as a datagram.
+/// A liveness or latency probe, or its reply. Sent as a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Probe {
-    /// Answer this.
+    /// Requests a `Pong`.
     Ping {
-        /// Tells probes apart.
+        /// Distinguishes probes.
         sequence: u32,
-        /// Whether the sender has heard from the receiver within its window: only then does it prove a way back.
+        /// True if the sender has received from the receiver within its window. Only then does the ping prove
+        /// that the link works both ways.
         heard_you: bool,
-        /// Digest of what the sender believes of everybody.
+        /// Digest of the sender's membership view.
         view: u32,
     },
-    /// The answer.
+    /// The reply to a ping (SWIM's ack).
     Pong {
-        /// The ping's.
+        /// Sequence number of the ping.
         sequence: u32,
-        /// As above.
+        /// Digest of the sender's membership view.
         view: u32,
     },
-    /// «Send this back»: measures the way there and back, and says nothing of who lives.
+    /// Measures the round-trip time. Not used for failure detection.
     Echo {
-        /// Tells echoes apart; whoever has not received it cannot answer.
+        /// Distinguishes echoes; a peer cannot reply without having received it.
         nonce: u32,
     },
-    /// The answer.
+    /// The reply to an echo.
     Echoed {
-        /// The echo's.
+        /// Nonce of the echo.
         nonce: u32,
     },
 }
@@ -56,69 +57,70 @@ impl WireMessage for Probe {
     crate::codec!();
 }
 
-/// Where a member could be dialled. A hint and no more: who answers there is proven by its certificate.
+/// An address at which a member may be dialled. Only a hint: the certificate proves the peer's identity.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Hint {
-    /// Who.
+    /// The member.
     pub identity: Identity,
-    /// Where; [`NOWHERE`] for one that can only be reached through a relay.
+    /// The address, or [`NOWHERE`] if the member is only reachable through a relay.
     pub address: SocketAddr,
 }
 
-/// The address of a member that nobody can dial. Whoever knows no relays fails to dial it, and tries again later.
+/// Placeholder address of a member that cannot be dialled. A member without relay support fails to dial it
+/// and retries later.
 pub const NOWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
 
 impl Hint {
-    /// Whether there is an address that could be dialled.
+    /// Returns `true` if the address can be dialled.
     #[must_use]
     pub fn is_somewhere(&self) -> bool {
         !self.address.ip().is_unspecified() && self.address.port() != 0
     }
 }
 
-/// Most entries of one list of members; what is more follows in the next.
+/// Maximum number of entries in one member list; further entries go in another list.
 pub const LIST_MAX: usize = 4_096;
 
-/// What members tell each other about members. Passed on along every kept connection, once.
+/// A membership update. Each member forwards it once over every kept connection.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Rumor {
-    /// An observer does not hear a member any more, or hears it again.
+    /// An observer reports a member as unresponsive (an alert in Rapid), or withdraws that report.
     Vote {
-        /// Who says so.
+        /// The observer.
         observer: MemberId,
-        /// Of whom.
+        /// The observed member.
         target: MemberId,
-        /// In which life.
+        /// The target's life that the vote refers to.
         life: Life,
-        /// Whether it is silent.
+        /// True if the target is unresponsive; false withdraws the vote.
         stands: bool,
-        /// Grows with each word of this observer on this target; the later one counts.
+        /// Sequence number per observer and target; the highest wins.
         number: u64,
     },
-    /// A member lives.
+    /// A member is alive.
     Alive {
-        /// Which.
+        /// The member.
         member: Identity,
-        /// In which life.
+        /// Its current life.
         life: Life,
     },
-    /// A member is said to be dead. If it is not, it contradicts.
+    /// A member is reported dead. If it is alive, it refutes this.
     Accused {
-        /// Which.
+        /// The member.
         member: MemberId,
-        /// In which life.
+        /// The life that the report refers to.
         life: Life,
     },
-    /// A member said good-bye.
+    /// A member left gracefully.
     Left {
-        /// Which.
+        /// The member.
         member: MemberId,
-        /// In which life.
+        /// The life in which it left.
         life: Life,
     },
-    /// All that the sender believes dead. For the receiver alone, not passed on.
+    /// All members that the sender considers dead. Not forwarded.
     Dead(Vec<(MemberId, Life)>),
-    /// All that the sender believes alive. For the receiver alone, not passed on.
+    /// All members that the sender considers alive. Not forwarded.
     Living(Vec<(Identity, Life)>),
 }
 
@@ -127,24 +129,25 @@ pub enum Rumor {
 pub enum GossipMessage {
     /// Unsigned facts of the sender. Never sent and always refused; it keeps the later variants' numbers on the wire.
     State(Delta),
-    /// Where others can be dialled.
+    /// Addresses of other members.
     Hints(Vec<Hint>),
-    /// Who lives and who does not.
+    /// Membership updates.
     Rumors(Vec<Rumor>),
-    /// How far the sender knows these maps of members of its cluster: it asks for what it lacks of them.
+    /// The sender's versions of these cluster members' maps. Requests the newer entries.
     Have(Vec<(MemberId, Mark)>),
     /// Unsigned facts of another member. Never sent and always refused, like `State`.
     Relay {
-        /// Whose.
+        /// The member that owns the facts.
         owner: Identity,
-        /// What has changed.
+        /// The changes.
         delta: Delta,
     },
-    /// Where the sender is in the network. Not passed on: who measures the way to it hears it from itself.
+    /// The sender's network coordinate. Not forwarded: members that probe the sender receive it directly.
     Point(Coordinate),
     /// Facts signed by their owner: the sender's own, or of another member of the cluster.
     Sealed(SealedDelta),
-    /// How far the sender knows these maps of members of its cluster: whoever lacks one may ask for it.
+    /// The sender's versions of these cluster members' maps. A receiver that is behind may request the newer
+    /// entries.
     Offer(Vec<(MemberId, Mark)>),
 }
 

@@ -1,31 +1,31 @@
-//! Why a place may not take a replica.
+//! Filter reasons: the reasons why a node or cluster cannot take a replica.
 
 use bincode::{Decode, Encode};
 
 use crate::demands::Level;
 use crate::units::{BitsPerSecond, Bytes, Micros, MilliCpu, MilliWatts};
 
-/// A resource of which a node has too little, in its smallest unit (thousandths of a core, bytes, pieces).
+/// A resource that a node lacks, in its smallest unit (millicores, bytes or a count).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Shortage {
     /// `cpu`, `memory`, or the name of an extended resource.
     pub resource: String,
-    /// Asked for.
+    /// Amount requested.
     pub wanted: u64,
-    /// Free.
+    /// Amount free.
     pub free: u64,
 }
 
-/// Why a place may not take a replica.
+/// The reason why a node or cluster cannot take a replica.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Obstacle {
-    /// The node does not answer, for that long; `None` is for ever.
+    /// The node has not answered for this long; `None` if it never has.
     Silent(Option<Micros>),
     /// The node has not reported to this lead yet.
     Unheard,
-    /// The node takes nothing new.
+    /// The node accepts no new replicas.
     Cordoned,
-    /// The node refused it a moment ago.
+    /// The node recently refused this replica.
     Refused,
     /// The node runs the copy that is to be replaced.
     Replaced,
@@ -36,63 +36,63 @@ pub enum Obstacle {
         /// The value wanted.
         value: String,
     },
-    /// Too little is free; at least one shortage.
+    /// Not enough free resources; lists at least one shortage.
     Short(Vec<Shortage>),
-    /// Anything else, for people.
+    /// Any other reason, in human-readable form.
     Other(String),
     /// The node declares too low a level, or none.
     Level {
-        /// The field of the manifest that demands it.
+        /// The manifest field that requires the level.
         field: String,
-        /// The level demanded.
+        /// The required level.
         wanted: Level,
         /// The level declared.
         declared: Option<Level>,
     },
-    /// As many copies as allowed are there already.
+    /// A spread limit has been reached.
     Spread {
         /// `node`, `cluster`, or `zone NAME`.
         place: String,
-        /// Copies there.
+        /// Copies already there.
         there: u32,
         /// Copies allowed.
         most: u32,
     },
-    /// It would draw more than its part of the application's energy limit.
+    /// The replica would exceed its share of the application's energy limit.
     Power {
-        /// What it would draw there; `None` if the node's power is not known.
+        /// Estimated power draw on the node; `None` if the node's power is unknown.
         draws: Option<MilliWatts>,
-        /// What it may draw.
+        /// Allowed power draw.
         most: MilliWatts,
     },
     /// An ASSURED channel would be too slow.
     Delay {
         /// The channel.
         channel: String,
-        /// Where the other end is.
+        /// Location of the other end.
         other: String,
         /// The one-way delay; `None` if it was never measured.
         delay: Option<Micros>,
         /// The limit.
         most: Micros,
     },
-    /// A link has too little left for the application's ASSURED channels.
+    /// A link has too little free bandwidth for the application's ASSURED channels.
     Link {
-        /// Which link.
+        /// Name of the link.
         link: String,
-        /// What would be reserved.
+        /// Bandwidth to be reserved.
         wanted: BitsPerSecond,
-        /// What is left; `None` if its capacity is not declared.
+        /// Free bandwidth; `None` if the link's capacity is not declared.
         free: Option<BitsPerSecond>,
     },
-    /// The place is in none of the regions allowed, or it is not known in which.
+    /// The node or cluster is not in an allowed region, or its region is unknown.
     Region {
-        /// Where it is.
+        /// The actual region.
         region: Option<String>,
-        /// Where it must be.
+        /// The allowed regions.
         allowed: Vec<String>,
     },
-    /// It may run once only, and nothing on the node ends it in time when the node is cut off.
+    /// The replica uses `fence`, and nothing on the node would stop it in time if the node were cut off.
     Unfenced,
 }
 
@@ -162,7 +162,7 @@ impl std::fmt::Display for Obstacle {
     }
 }
 
-/// Watts, for people.
+/// Formats power in watts.
 #[allow(clippy::cast_precision_loss)]
 #[must_use]
 pub fn watts(power: MilliWatts) -> String {

@@ -1,4 +1,5 @@
-//! Manifests as people, shells and other tools save them: the same application, or a message that names the cause.
+//! Tests of manifests as editors, shells and other tools save them: each loads as the same application, or
+//! fails with an error that names the cause.
 
 use std::time::Duration;
 

@@ -1,23 +1,23 @@
-//! Applications as others publish them, made from a schema: every value of every field occurs in one of them.
+//! Generates sample applications from a schema, so that every value of every field occurs in at least one.
 
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
-/// The published data; `None` where there is none.
+/// Returns the directory of the published data, if it exists.
 pub(crate) fn data() -> Option<PathBuf> {
     let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data");
     let folder = std::env::var_os("CODECO_DATA").map_or(beside, PathBuf::from);
     folder.is_dir().then_some(folder)
 }
 
-/// Values of one field of the CRD that differ in kind: each is tried.
+/// Returns representative values for one field of the CRD.
 pub(crate) fn samples(name: &str, schema: &Value) -> Vec<Value> {
     if name == "podspec" {
         return pods();
     }
     if name == "otherService" {
-        // A channel leads to another service than its own, here one of another application.
+        // A channel must not lead to its own service, so use a service of another application.
         let receiver = |(key, field): (&String, &Value)| {
             let value = if key == "serviceName" { json!("back") } else { samples(key, field)[0].clone() };
             (key.clone(), if key == "appName" { json!("other-app") } else { value })
@@ -49,7 +49,7 @@ pub(crate) fn samples(name: &str, schema: &Value) -> Vec<Value> {
     }
 }
 
-/// What is found in the wild for a field that is any text by the CRD.
+/// Returns real-world values for a field that the CRD declares as a free-form string.
 fn texts(name: &str) -> Vec<Value> {
     let list: &[&str] = match name {
         "complianceClass" | "appFailureTolerance" => &["High", "Medium", "Low", ""],

@@ -1,4 +1,4 @@
-//! A process with one actor-system node that obeys lines on its standard input.
+//! A peer process with one actor-system node, which executes commands from its standard input.
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,7 +14,7 @@ use ractor::message::SerializedMessage;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-/// What the environment says about this process.
+/// The settings of this process, read from its environment.
 pub(super) struct Role {
     claimed: String,
     folder: PathBuf,
@@ -38,7 +38,7 @@ fn name(identity: &Identity) -> String {
     bytes.map(char::from).collect()
 }
 
-/// Connections stay here, or quinn would close them.
+/// Keeps the connections alive; quinn would close them if they were dropped.
 type Connections = Arc<Mutex<Vec<(String, Binding, quinn::Connection)>>>;
 
 #[derive(Clone)]
@@ -71,7 +71,7 @@ pub(super) async fn run(role: Role) {
     while let Ok(Some(line)) = lines.next_line().await {
         let node = node.clone();
         let (number, command) = line.split_once(' ').map(|(n, c)| (n.to_owned(), c.to_owned())).unwrap();
-        // Begun in order, finished in any.
+        // Commands start in order but may finish in any order.
         let mut outcome = async move { node.obey(&command).await }.boxed();
         match futures::poll!(&mut outcome) {
             Poll::Ready(outcome) => println!("#{number} {outcome}"),
@@ -194,7 +194,7 @@ fn hex(text: &str) -> Vec<u8> {
     digits.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
 }
 
-/// Puts the own facade into the group of somebody else's.
+/// Adds this process's facade to the group of another peer's facade.
 fn pose_as(peer: &str) -> String {
     let groups = ractor::pg::which_groups().into_iter();
     let local = groups.flat_map(|group| ractor::pg::get_local_members(&group)).next().unwrap();
@@ -252,7 +252,8 @@ fn handle(sender: Identity, body: Vec<u8>) -> futures::future::BoxFuture<'static
     .boxed()
 }
 
-/// Port of the only TCP listener of this process, which ractor_cluster tells nobody: see proc(5).
+/// Returns the port of this process's only TCP listener. ractor_cluster does not expose it, so it is read
+/// from proc(5).
 fn loopback_listener() -> u16 {
     let descriptors = std::fs::read_dir("/proc/self/fd").unwrap();
     let sockets: Vec<String> = descriptors
@@ -268,7 +269,8 @@ fn loopback_listener() -> u16 {
     u16::from_str_radix(port, 16).unwrap()
 }
 
-/// Mutual TLS 1.3 with the stage's authority, and an idle timeout short enough for tests.
+/// Returns an endpoint with mutual TLS 1.3 under the test authority, and an idle timeout short enough for
+/// tests.
 fn endpoint(role: &Role) -> quinn::Endpoint {
     let read = |file: &str| std::fs::read(role.folder.join(file)).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

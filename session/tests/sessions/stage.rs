@@ -1,4 +1,4 @@
-//! Starts peers as processes and directs them.
+//! Test harness that starts peer processes and sends them commands.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, PKCS_ED25519};
 
-/// Longest any test waits for a line that must come; reached only by a test that fails.
+/// Timeout for an expected line; only a failing test reaches it.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// One certificate authority and a folder for its certificates.
@@ -27,7 +27,7 @@ impl Stage {
         Self { folder, authority }
     }
 
-    /// Peers `ann` and `bob`. The folder goes with this stage once they have read it.
+    /// Starts the peers `ann` and `bob`. The harness and its folder may be dropped once they have read it.
     pub(super) fn pair(&self) -> (Peer, Peer) {
         (self.peer("ann"), self.peer("bob"))
     }
@@ -46,7 +46,7 @@ impl Stage {
     }
 }
 
-/// A process that does what it is told, line by line.
+/// A peer process that executes commands, one per line.
 pub(super) struct Peer {
     name: String,
     pub(super) port: u16,
@@ -84,7 +84,7 @@ impl Peer {
         peer
     }
 
-    /// Gives a command and returns its number.
+    /// Sends a command and returns its number.
     pub(super) fn tell(&mut self, command: &str) -> u32 {
         self.commands += 1;
         writeln!(self.stdin, "{} {command}", self.commands).unwrap();
@@ -101,7 +101,7 @@ impl Peer {
         self.outcome(command)
     }
 
-    /// Asks until the answer contains `wanted`, for what no event tells.
+    /// Repeats a command until its answer contains `wanted`. For state changes that emit no event.
     pub(super) fn ask_until(&mut self, command: &str, wanted: &str) {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -146,7 +146,7 @@ impl Peer {
         line[start.len()..].trim_start().to_owned()
     }
 
-    /// As by SIGKILL: no goodbye.
+    /// Kills the process with SIGKILL, so that it cannot close its connections.
     pub(super) fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();

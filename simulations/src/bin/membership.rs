@@ -1,4 +1,4 @@
-//! Plays what can happen to a cluster's membership, and prints how it is taken.
+//! Runs the membership scenarios and prints detection times, false deaths and traffic.
 
 use std::process::ExitCode;
 
@@ -11,32 +11,33 @@ use codeco_simulations::peak_megabytes;
 #[derive(Debug, Parser)]
 #[command(about = "Membership of whole clusters in virtual time, seed by seed")]
 struct Options {
-    /// Sizes of the cluster.
+    /// Cluster sizes to simulate.
     #[arg(long, value_delimiter = ',', default_values_t = [10, 100])]
     nodes: Vec<usize>,
-    /// Seed.
+    /// Random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Kills, one after the other.
+    /// Number of members to kill, one after the other.
     #[arg(long, default_value_t = 20)]
     kills: usize,
-    /// Minutes of each time in which nobody may be called dead.
+    /// Length in minutes of each period in which no member may be declared dead.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
-    /// Instead, what so many virtual seconds of rest cost this machine.
+    /// Instead of the scenarios, measure the real cost of simulating an idle cluster for this many virtual
+    /// seconds.
     #[arg(long, value_name = "SECONDS")]
     bench: Option<u64>,
-    /// Instead, the figures of each cluster, with a minute of each kind of stress; `--pauses` bounds what is dear in a large
-    /// one.
+    /// Instead of the scenarios, print measurements for each cluster size, with one minute of each kind of
+    /// stress. Use `--pauses` to limit the most expensive part in large clusters.
     #[arg(long)]
     figures: bool,
-    /// Seconds with every twentieth process held up, in `--figures`.
+    /// With `--figures`: seconds during which every twentieth process is paused.
     #[arg(long, default_value_t = 60)]
     pauses: u64,
-    /// Only scenarios whose name begins with this.
+    /// Run only scenarios whose name begins with this prefix.
     #[arg(long)]
     only: Option<String>,
-    /// `lan` or `metered`.
+    /// Gossip profile: `lan` or `metered`.
     #[arg(long, default_value = "lan")]
     profile: String,
 }
@@ -107,7 +108,8 @@ fn figures(options: &Options, config: RingConfig) {
     }
 }
 
-/// Peaks are those of the process: the largest cluster comes last.
+/// Prints the cost of simulating idle clusters. Peak memory is per process, so the largest cluster must come
+/// last.
 fn bench(options: &Options, config: RingConfig, time: Micros) {
     println!(
         "{:>6} {:>10} {:>10} {:>8} {:>14} {:>10}",

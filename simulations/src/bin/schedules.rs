@@ -1,4 +1,4 @@
-//! Plays seeded schedules of faults against the cores, and says what happened.
+//! Runs seeded fault schedules against the cores and prints event counts.
 
 use std::ops::Range;
 use std::process::ExitCode;
@@ -7,20 +7,20 @@ use std::time::Instant;
 use clap::Parser;
 use codeco_simulations::schedules::{run, run_seeds};
 
-/// Plays seeded schedules of faults against ledger, lead and home in virtual time, checking the invariants at every
-/// step. The same seed gives the same events to the byte.
+/// Run seeded fault schedules against ledger, lead and home in virtual time, checking the invariants at every
+/// step. The same seed gives byte-identical events.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Seeds to play, as `FIRST..END` (END is left out).
+    /// Seeds to run, as `FIRST..END` (END is excluded).
     #[arg(long, default_value = "0..1000", value_parser = parse_range)]
     seeds: Range<u64>,
-    /// Play this one seed only.
+    /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
     /// Print every event of that seed.
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// Threads; as many as the machine has cores if not given.
+    /// Number of threads. Defaults to the number of cores.
     #[arg(long)]
     threads: Option<usize>,
 }

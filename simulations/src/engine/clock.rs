@@ -1,8 +1,8 @@
-//! The boot clock of one simulated machine: its own zero, its own rate.
+//! The boot clock of one simulated machine, with its own origin and rate.
 
 use codeco_protocol::units::BootTime;
 
-/// Rates differ from true time by less than half of what leases allow between two clocks.
+/// Clock rates differ from true time by less than half of the drift that leases allow between two clocks.
 const RATE_PPM: std::ops::RangeInclusive<u64> = 995_100..=1_004_900;
 
 #[derive(Debug, Clone)]
@@ -13,17 +13,17 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// A machine that boots at the true time `now`.
+    /// Creates the clock of a machine that boots at the true time `now`.
     pub(crate) fn boot(now: u64, rng: &mut fastrand::Rng) -> Self {
         Self { started: now, local: rng.u64(1_000_000..60_000_000), rate_ppm: rng.u64(RATE_PPM) }
     }
 
-    /// What this machine's clock shows at the true time `now`.
+    /// Returns the clock's reading at the true time `now`.
     pub(crate) fn read(&self, now: u64) -> BootTime {
         BootTime(self.local + (now - self.started) * self.rate_ppm / 1_000_000)
     }
 
-    /// The earliest true time at which this machine's clock shows at least `at`.
+    /// Returns the earliest true time at which the clock reads at least `at`.
     pub(crate) fn when(&self, at: BootTime) -> u64 {
         let span = at.0.saturating_sub(self.local);
         self.started.saturating_add(span.saturating_mul(1_000_000).div_ceil(self.rate_ppm))

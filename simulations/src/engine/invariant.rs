@@ -1,53 +1,53 @@
-//! What must always hold, each with the sentence it protects.
+//! The invariants that the simulations check, and their violations.
 
 use std::fmt;
 
-/// A rule of the protocol.
+/// An invariant of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Invariant {
-    /// I1.
+    /// I1: a node never promises more than its capacity minus known foreign use.
     Promises,
-    /// I2.
+    /// I2: a `fence` replica runs on at most one node.
     Single,
-    /// I2, at the level of mandates.
+    /// I2 for mandates: nothing runs under a mandate that was handed back.
     Returned,
-    /// I2, at the level of leads.
+    /// I2 for leads: at most one lead of a cluster acts at a time.
     OneLead,
-    /// I3.
+    /// I3: a repeated message changes nothing.
     Replay,
-    /// I4.
+    /// I4: every reservation ends in commit, release or expiry.
     Reservations,
-    /// I5.
+    /// I5: an unknown value is never treated as free, absent or zero.
     Unknown,
-    /// I6.
+    /// I6: a running copy is stopped only by a newer decision.
     Stops,
-    /// I6.
+    /// I6: deleted applications never return.
     Deleted,
-    /// I2, at the level of attempts.
+    /// I2 for attempts: an attempt that a node has closed never runs there.
     Closed,
-    /// Journals.
+    /// A snapshot is equivalent to the journal records it replaces.
     Journal,
-    /// Journals.
+    /// Promises made to other members survive a crash.
     Durable,
-    /// I7.
+    /// I7: ASSURED channels never overbook a link or an uplink.
     Links,
-    /// I8.
+    /// I8: once faults stop, every feasible replica runs exactly once.
     Converges,
-    /// I8, while a service changes.
+    /// I8 during a rollout: no more copies are stopped than the service's budget allows.
     Budget,
-    /// Checkpoints.
+    /// The next copy receives its predecessor's checkpoint, correctly marked as fresh or not.
     HandOver,
-    /// Brakes.
+    /// No replica of a missing node is moved while most nodes are missing.
     Brakes,
-    /// Views.
+    /// A view of a member matches that member's facts in its current life.
     Views,
-    /// Bounds.
+    /// No queue or journal grows without bound.
     Bounded,
-    /// What a scenario says never happens.
+    /// No event occurs that the scenario forbids.
     Never,
-    /// A use case.
+    /// The KPIs of a use case stay within their bounds.
     Kpi,
-    /// A core failed.
+    /// A core never panics.
     Panic,
 }
 
@@ -85,13 +85,13 @@ impl fmt::Display for Invariant {
     }
 }
 
-/// A rule was broken.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{invariant}\n  {detail}")]
 pub struct Violation {
-    /// Which.
+    /// The violated invariant.
     pub invariant: Invariant,
-    /// By what.
+    /// Details of the violation.
     pub detail: String,
 }
 
@@ -100,7 +100,7 @@ impl Violation {
         Self { invariant, detail: detail.into() }
     }
 
-    /// A core has panicked, with this.
+    /// Converts the panic payload of a core into a violation.
     pub(crate) fn of_panic(panic: &(dyn std::any::Any + Send)) -> Self {
         let text = panic
             .downcast_ref::<String>()
@@ -110,7 +110,7 @@ impl Violation {
     }
 }
 
-/// Refuses unless `holds`.
+/// Returns a violation unless `holds`.
 pub(crate) fn check(
     holds: bool,
     invariant: Invariant,

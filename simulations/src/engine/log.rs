@@ -1,4 +1,4 @@
-//! The event log: a digest of all of it, and its last lines.
+//! The event log: a digest of all lines, and the text of the last ones.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
@@ -7,7 +7,7 @@ use std::io::Write as _;
 use codeco_protocol::election::ElectionMessage;
 use codeco_protocol::messages::ControlMessage;
 
-/// Lines kept for the report of a failure.
+/// Number of lines kept for a failure report.
 const TAIL: usize = 120;
 
 #[derive(Debug)]
@@ -23,7 +23,8 @@ impl EventLog {
         Self { digest: 0xcbf2_9ce4_8422_2325, tail: VecDeque::with_capacity(TAIL), trace, has_text: true }
     }
 
-    /// A log that digests only the times of its lines, for searches: formatting them takes much of a schedule's time.
+    /// Creates a log that digests only the times of its lines. Searches use it because formatting takes much
+    /// of a schedule's time.
     pub(crate) fn without_text() -> Self {
         Self { has_text: false, ..Self::new(false) }
     }
@@ -40,13 +41,13 @@ impl EventLog {
         let _ = write!(line, "{:>4}.{:06} {text}", now / 1_000_000, now % 1_000_000);
         self.digest = fold(self.digest, line.as_bytes());
         if self.trace {
-            // A reader that has seen enough closes the pipe; the run goes on for its result.
+            // The reader may close the pipe early. The run continues, to produce its result.
             let _ = writeln!(std::io::stdout(), "{line}");
         }
         self.tail.push_back(line);
     }
 
-    /// Something said about a run that is not part of it: only whoever reads its trace is told.
+    /// Prints a line in the trace only. It is not part of the digest or the tail.
     pub(crate) fn remark(&self, now: u64, text: fmt::Arguments<'_>) {
         if self.trace {
             let _ = writeln!(std::io::stdout(), "{:>4}.{:06} {text}", now / 1_000_000, now % 1_000_000);
@@ -67,7 +68,7 @@ pub(crate) fn fold(digest: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(digest, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// A control message in a few words.
+/// Formats a control message briefly.
 pub(crate) struct Brief<'a>(pub(crate) &'a ControlMessage);
 
 impl fmt::Display for Brief<'_> {
@@ -142,7 +143,7 @@ impl fmt::Display for Brief<'_> {
     }
 }
 
-/// A message of an election, in one line.
+/// Formats an election message on one line.
 struct Letter<'a>(&'a ElectionMessage);
 
 impl fmt::Display for Letter<'_> {

@@ -1,6 +1,6 @@
-//! What a simulation takes of this machine's memory.
+//! Measures the memory use of the simulator's process.
 
-/// Most memory this process has had, in megabytes; `None` where the system does not tell.
+/// Returns the peak memory of this process in megabytes; `None` if the system does not report it.
 #[must_use]
 pub fn peak_megabytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;

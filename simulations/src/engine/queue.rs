@@ -1,12 +1,12 @@
-//! What happens next: events ordered by time, then by the order in which they were made.
+//! An event queue ordered by time and then by insertion, implemented as a timing wheel.
 //!
-//! Most are due within milliseconds, and there are millions: they wait in slots of a wheel, and only those of the present
-//! slot are sorted (Brown, «Calendar queues», Communications of the ACM 31(10), 1988).
+//! There are millions of events, and most are due within milliseconds. They wait in the slots of a wheel, and
+//! only the current slot is sorted (Brown, «Calendar queues», Communications of the ACM 31(10), 1988).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
-/// A slot is so many microseconds wide, as a power of two.
+/// The binary logarithm of a slot's width in microseconds.
 const SLOT: u32 = 8;
 const SLOTS: u64 = 2_048;
 
@@ -47,15 +47,15 @@ impl<T> Ord for Entry<T> {
     }
 }
 
-/// See the module.
+/// A priority queue of timed events.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// Of the present slot, and of those before.
+    /// Events of the current slot and earlier ones.
     present: BinaryHeap<Reverse<Entry<T>>>,
     slot: u64,
     wheel: Vec<Vec<Entry<T>>>,
     in_wheel: usize,
-    /// Beyond one turn of the wheel.
+    /// Events more than one turn of the wheel ahead.
     far: BinaryHeap<Reverse<Entry<T>>>,
     made: u64,
 }
@@ -66,7 +66,7 @@ impl<T> Queue<T> {
         Self { present: BinaryHeap::new(), slot: 0, wheel, in_wheel: 0, far: BinaryHeap::new(), made: 0 }
     }
 
-    /// Events that wait.
+    /// Returns the number of queued events.
     pub(crate) fn len(&self) -> usize {
         self.present.len() + self.in_wheel + self.far.len()
     }
@@ -100,7 +100,7 @@ impl<T> Queue<T> {
         &mut self.wheel[usize::try_from(slot % SLOTS).unwrap_or(0)]
     }
 
-    /// The next event, if it is due at `end` at the latest.
+    /// Removes the next event if it is due no later than `end`.
     pub(crate) fn pop(&mut self, end: u64) -> Option<(u64, T)> {
         while self.present.is_empty() {
             if !self.advance(end >> SLOT) {
@@ -113,7 +113,7 @@ impl<T> Queue<T> {
         self.present.pop().map(|Reverse(entry)| (entry.at, entry.event))
     }
 
-    /// On to the next slot, but not beyond `last`.
+    /// Advances to the next slot, but not beyond `last`.
     fn advance(&mut self, last: u64) -> bool {
         let far = self.far.peek().map(|Reverse(entry)| entry.slot());
         let next = match far {
@@ -133,7 +133,7 @@ impl<T> Queue<T> {
         let mut due = std::mem::take(self.place(next));
         self.in_wheel -= due.len();
         self.present.extend(due.drain(..).map(Reverse));
-        // Its room is used again.
+        // Reuse the slot's allocation.
         *self.place(next) = due;
         true
     }

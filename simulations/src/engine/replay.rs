@@ -1,4 +1,5 @@
-//! I3: a message that comes twice changes nothing. It is given again to a copy of the core that has just handled it.
+//! I3: a repeated message changes nothing. The message is delivered again to a clone of the core that has
+//! just handled it.
 
 use codeco_placement::election::elector::{Elector, ElectorInput, ElectorOutput};
 use codeco_placement::home::{Home, HomeInput, HomeOutput};
@@ -23,8 +24,9 @@ pub(crate) fn ledger(core: &Ledger, now: BootTime, input: &LedgerInput) -> Resul
     check(same, Invariant::Replay, || format!("ledger, by {input:?}, which led to {out:?}"))
 }
 
-/// `led_to`: what the step has led to. Where time has begun a canvass in it, an answer to the last one for the same term
-/// counts in that; it binds nobody.
+/// Replays a message to an elector. `led_to` holds the outputs of the original step. If a timeout started a
+/// pre-vote in that step, the check is skipped: an answer to the previous pre-vote for the same term counts
+/// in the new one, but binds no voter.
 fn elector(
     core: &Elector,
     now: BootTime,
@@ -40,7 +42,8 @@ fn elector(
     if !matches!(input, ElectorInput::Message { .. }) || led_to.iter().any(canvasses) {
         return Ok(());
     }
-    // What a step has made possible is done by the next, whatever that is: the message must not change more than that.
+    // A step may enable work that the next step does, whatever its input. The replay must change no more than
+    // a tick would.
     let mut next = core.clone();
     let mut out = Vec::new();
     next.handle(now, ElectorInput::Tick, &mut out);
@@ -65,7 +68,8 @@ fn elector(
             && copy.in_office().is_some() == core.in_office().is_some()
             && records(&out) == written
     };
-    // That tick may itself have made something possible, by giving up a planned move. A further one does that as well.
+    // That tick may itself have enabled work, by giving up a planned move. So also compare with a second
+    // tick.
     let is_like_a_tick = || {
         let (mut control, mut out) = (next.clone(), Vec::new());
         control.handle(now, ElectorInput::Tick, &mut out);
@@ -80,15 +84,16 @@ fn elector(
     })
 }
 
-/// The elector before it hears `input`, if time may give that input more effect within the same step. An offer is a wish,
-/// granted as far as can be at that moment, and a timeout may allow more. A lead without its lease hears nothing, and may get
-/// the lease back by removing a voter.
+/// Clones the elector before it handles `input`, if a timeout in the same step could give that input more
+/// effect. There are two cases. An offer is granted as far as possible at that moment, and a timeout may
+/// allow more. A lead without its lease ignores messages, but may regain the lease by removing a voter.
 pub(crate) fn before(core: &Elector, now: BootTime, input: &ElectorInput) -> Option<Elector> {
     let is_offer = matches!(input, ElectorInput::Message { message: ControlMessage::Offer { .. }, .. });
     (is_offer || (core.in_office().is_some() && !core.leads(now))).then(|| core.clone())
 }
 
-/// As [`elector`]. Where that fails and there is a [`before`], time acts first, and then the message comes twice.
+/// Like [`elector`]. If that check fails and there is a clone from [`before`], retries on the clone: first a
+/// tick, then the message twice.
 pub(crate) fn elector_or_after_time(
     core: &Elector,
     before: Option<Elector>,
@@ -105,13 +110,14 @@ pub(crate) fn elector_or_after_time(
     })
 }
 
-/// `timely`: the step has also done what was due by time alone.
+/// Replays a message to a home. `timed_out` is true if the original step also handled a timeout.
 pub(crate) fn home(core: &Home, now: BootTime, input: &HomeInput, timely: bool) -> Result<(), Violation> {
     if !matches!(input, HomeInput::Message { .. }) {
         return Ok(());
     }
     let mut copy = core.clone();
-    // What time brings about is not the message's doing, nor is what a message does to what time has just brought about.
+    // Skip the check if a timeout has effects: neither they nor the message's effect on their result are due
+    // to the repeat.
     let mut out = Vec::new();
     copy.handle(now, HomeInput::Tick, &mut out);
     if timely || out.iter().any(|o| matches!(o, HomeOutput::Journal(_))) {

@@ -1,5 +1,5 @@
-//! What really runs on a machine. Processes survive the agent; the guard, a process of its own, ends those that need
-//! a lease when it is over; a reboot ends all.
+//! The processes that really run on a machine. They survive the agent. The guard, a separate process, kills
+//! those that need a lease when it expires. A reboot kills all of them.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl Process {
         self.state != State::Pending
     }
 
-    /// Whether it serves as a copy of a replica.
+    /// Returns `true` if the process is a serving copy of the replica.
     pub(crate) fn serves(&self, replica: &ReplicaId) -> bool {
         self.state == State::Ready && !self.stopping && self.workload.replica == *replica
     }
@@ -44,12 +44,12 @@ pub(crate) struct Runtime {
     processes: BTreeMap<(ReplicaId, Token), Process>,
     guard_until: BootTime,
     started: u64,
-    /// What copies that were stopped have left on the disk.
+    /// The checkpoints that stopped copies have left on disk.
     left: BTreeMap<(ReplicaId, Token), Reference>,
 }
 
 impl Runtime {
-    /// Takes an order to start; the id of the process to be started, unless it is there already.
+    /// Handles a start order. Returns the id of the new process, or `None` if it already exists.
     pub(crate) fn start(&mut self, workload: Workload) -> Option<u64> {
         let key = (workload.replica.clone(), workload.token);
         if self.processes.contains_key(&key) {
@@ -61,7 +61,8 @@ impl Runtime {
         Some(id)
     }
 
-    /// Takes an order to stop. Whether a process has to be waited for; `None` if that is under way already.
+    /// Handles a stop order. Returns `Some(true)` if a running process must be waited for, and `None` if it
+    /// is already stopping.
     pub(crate) fn stop(&mut self, replica: &ReplicaId, token: Token) -> Option<bool> {
         let key = (replica.clone(), token);
         let Some(process) = self.processes.get_mut(&key) else { return Some(false) };
@@ -72,7 +73,8 @@ impl Runtime {
         (!std::mem::replace(&mut process.stopping, true)).then_some(true)
     }
 
-    /// A copy has ended as ordered. One that ran, and may run once only, leaves its token for the next one.
+    /// Removes a copy that has stopped as ordered. A `fence` copy that ran leaves its token as the checkpoint
+    /// for its successor.
     pub(crate) fn stopped(&mut self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         let key = (replica.clone(), token);
         if self.processes.remove(&key).is_some_and(|process| process.runs() && process.is_fenced()) {
@@ -90,7 +92,7 @@ impl Runtime {
         self.processes.values_mut().find(|process| process.id == id)
     }
 
-    /// The guard learns how long a lease lasts.
+    /// Extends the lease that the guard enforces.
     pub(crate) fn lease(&mut self, until: BootTime) {
         self.guard_until = self.guard_until.max(until);
     }
@@ -99,7 +101,7 @@ impl Runtime {
         self.guard_until
     }
 
-    /// Whether anything here needs a lease.
+    /// Returns `true` if any process needs a lease.
     pub(crate) fn has_fenced(&self) -> bool {
         self.processes.values().any(Process::is_fenced)
     }
@@ -108,7 +110,7 @@ impl Runtime {
         now < self.guard_until
     }
 
-    /// The guard ends all that needs a lease.
+    /// Kills all running processes that need a lease, as the guard does.
     pub(crate) fn kill_fenced(&mut self) -> Vec<(ReplicaId, Token)> {
         let dead: Vec<_> = self
             .processes

@@ -1,5 +1,5 @@
-//! What goes wrong, and what operators do: where and for how long follows from the lot of each act alone, so that leaving
-//! one out changes no other.
+//! Executes acts: faults and operator commands. The target and duration of an act depend only on its own seed
+//! (`lot`), so that removing one act changes no other.
 
 use codeco_placement::election::elector::Written;
 use codeco_placement::election::electorate::Voter;
@@ -16,7 +16,7 @@ use super::scenario::{Act, FaultKind};
 use super::world::{Core, Event, World};
 use crate::engine::invariant::Violation;
 
-/// A span of seconds as microseconds.
+/// Converts seconds to microseconds.
 pub(crate) fn micros(seconds: f64) -> u64 {
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let micros = (seconds * 1e6).max(0.0) as u64;
@@ -145,7 +145,8 @@ impl World {
                 Ok(())
             }
             FaultKind::Echo => {
-                // Longer than a reservation lives, so that what was closed meanwhile is asked for again.
+                // The lag exceeds a reservation's lifetime, so that attempts closed in the meantime are
+                // requested again.
                 let lag = lot.u64(1_500_000..10_000_000);
                 for at in self.nodes_of(cluster) {
                     self.machines[at].echo = (self.now + span, lag);
@@ -153,7 +154,7 @@ impl World {
                 Ok(())
             }
             FaultKind::Loss => {
-                // Up to a third; faults that are drawn later may end it early.
+                // Up to a third of all packets. A later fault may replace this rate.
                 self.net.loss = lot.u32(50_000..MILLION / 3);
                 Ok(())
             }
@@ -190,7 +191,7 @@ impl World {
         }
     }
 
-    /// Nothing gets from some machines to others for a while.
+    /// Drops all traffic from the machines `from` to the machines `to` for `span`.
     fn cut(&mut self, from: &[usize], to: &[usize], span: u64) {
         let count = self.machines.len();
         let cut = self.net.cut(Side::of(count, from.iter().copied()), Side::of(count, to.iter().copied()));
@@ -199,7 +200,7 @@ impl World {
         self.watch_cut_links();
     }
 
-    /// Some machines reach nobody else for a while.
+    /// Cuts the machines `inside` off from all others for `span`.
     pub(crate) fn cut_off(&mut self, inside: &[usize], span: u64) {
         let outside: Vec<usize> = (0..self.machines.len()).filter(|at| !inside.contains(at)).collect();
         self.cut(inside, &outside, span);
@@ -222,7 +223,7 @@ impl World {
         }
     }
 
-    /// Many machines fail in one moment.
+    /// Fails `percent` of the nodes at once.
     fn fail_nodes(
         &mut self,
         percent: f64,
@@ -251,7 +252,7 @@ impl World {
         Ok(())
     }
 
-    /// The process dies and finds no journal when it comes back. What it ran may run on.
+    /// Crashes the process and erases its journals. Its copies may keep running.
     fn lose_disk(&mut self, at: usize) -> Result<(), Violation> {
         let speaks = self.machines[at].process.as_ref().is_none_or(|process| process.is_home());
         if speaks || !self.machines[at].disk.home.records.is_empty() || !self.can_spare(at) {
@@ -269,8 +270,9 @@ impl World {
         Ok(())
     }
 
-    /// Whether records and votes of a cluster outlive the loss of this disk: its node does not vote, or the voters agree
-    /// on who they are, a majority is left without it, and no other is lost already.
+    /// Returns `true` if the cluster's records and votes survive the loss of this disk. That holds if the
+    /// node is no voter, or if the voters agree on the electorate, a majority remains without this node, and
+    /// no other voter is lost already.
     fn can_spare(&self, at: usize) -> bool {
         let Some(cluster) = self.machines[at].cluster() else { return false };
         let known: Vec<_> = self
@@ -288,7 +290,8 @@ impl World {
         let Some((_, newest)) = voting.iter().max_by_key(|(_, electorate)| electorate.version()) else {
             return false;
         };
-        // Of two voters neither can be spared, so neither can whoever is about to become the second.
+        // An electorate of two can spare neither voter, so a node about to become the second voter cannot be
+        // spared either.
         if !voting.iter().any(|(voter, _)| *voter == at) {
             return self.scenario.fleet.nodes < 3 || newest.size() >= 3;
         }
@@ -296,7 +299,7 @@ impl World {
         newest.size() >= 3 && agreed == newest.size()
     }
 
-    /// An operator says that nothing runs any more in a cluster. If that is wrong, a copy may run twice.
+    /// An operator declares a cluster lost. If the cluster still runs copies, a replica may run twice.
     fn cluster_lost(&mut self, cluster: usize) -> Result<(), Violation> {
         let name = self.clusters[cluster].clone();
         let held: Vec<ReplicaId> = self
@@ -328,7 +331,7 @@ impl World {
         })
     }
 
-    /// An operator's word for every home that is there.
+    /// Applies an operator's command to every running home.
     fn tell_homes(
         &mut self,
         mut word: impl FnMut(&mut Home, BootTime, &mut Vec<HomeOutput>),
@@ -344,7 +347,7 @@ impl World {
         Ok(())
     }
 
-    /// From now on everything works. Who is down comes back within seconds.
+    /// Ends the fault phase. Processes that are down restart within seconds.
     pub(crate) fn end_faults(&mut self) -> Result<(), Violation> {
         self.log.line(self.now, format_args!("faults end"));
         self.series.timeline.push((super::series::seconds(self.now), "faults end".to_owned()));

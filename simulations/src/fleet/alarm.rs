@@ -1,22 +1,24 @@
-//! Wakes somebody at the earliest time asked for, with few events: one that is put off is not put anew each time, but finds
-//! out when it fires.
+//! A timer that needs few queue events. Postponing it queues no new event; the pending event reschedules
+//! itself when it fires.
 
-/// See the module.
+/// A timer with one deadline and the queue events that are pending for it.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Alarm {
     due: Option<u64>,
-    /// When its events fire, the latest first.
+    /// Times of the pending events, latest first.
     pending: Vec<u64>,
 }
 
 impl Alarm {
-    /// It is to ring at `when`, or before if that was asked for: when an event is to be put for that, if one is needed.
+    /// Sets the deadline to `when` unless it is already earlier. Returns the time of a new event to queue, if
+    /// one is needed.
     pub(crate) fn by(&mut self, when: u64) -> Option<u64> {
         let when = self.due.map_or(when, |due| due.min(when));
         self.at(when)
     }
 
-    /// It is to ring at `when`, whatever was asked for.
+    /// Sets the deadline to `when`, replacing the previous one. Returns the time of a new event to queue, if
+    /// one is needed.
     pub(crate) fn at(&mut self, when: u64) -> Option<u64> {
         self.due = Some(when);
         if self.pending.last().is_some_and(|next| *next <= when) {
@@ -26,12 +28,13 @@ impl Alarm {
         Some(when)
     }
 
-    /// When it is to ring.
+    /// Returns the deadline.
     pub(crate) fn due(&self) -> Option<u64> {
         self.due
     }
 
-    /// One of its events fires: whether it rings now, and when else an event is to be put.
+    /// Handles one of the alarm's events. Returns `true` if the deadline is reached, and the time of a new
+    /// event to queue, if any.
     pub(crate) fn fires(&mut self, now: u64) -> (bool, Option<u64>) {
         self.pending.pop();
         match self.due {

@@ -1,4 +1,4 @@
-//! Many seeds on several threads.
+//! Runs many seeds on several threads.
 
 use std::ops::Range;
 use std::sync::Mutex;
@@ -10,34 +10,34 @@ use super::scenario::Scenario;
 use crate::engine::log::fold;
 use crate::engine::seeds::run_all;
 
-/// What many runs were like.
+/// Aggregated results of many runs.
 #[derive(Debug, Clone, Default)]
 pub struct Batch {
-    /// What happened in all of them.
+    /// Event counters, summed over all runs.
     pub counts: Counts,
-    /// Of all their digests, in the order of the seeds.
+    /// Digest of all run digests, in seed order.
     pub digest: u64,
-    /// Virtual time played, in seconds.
+    /// Simulated time, in seconds.
     pub played_s: f64,
-    /// Times from the end of faults until it was so, and stayed so, in seconds.
+    /// Times from the end of faults until lasting convergence, in seconds.
     pub settled: Settled<Times>,
-    /// The seed that took longest.
+    /// The seed that took longest to converge.
     pub slowest: u64,
     /// Most copies moved by one cluster within a second.
     pub moves_most: u64,
-    /// What the use case is judged by, with the figures of all runs in order.
+    /// The scenario's KPIs, each with the sorted values of all runs.
     pub kpis: Vec<(Figure, Vec<f64>)>,
 }
 
 impl Batch {
-    /// Adds the times of a run.
+    /// Adds the convergence times of a run.
     pub fn take_settled(&mut self, settled: &Settled<f64>) {
         self.settled.members.take(settled.members);
         self.settled.workloads.take(settled.workloads);
         self.settled.all.take(settled.all);
     }
 
-    /// Adds the figures of a run.
+    /// Adds the KPI values of a run.
     pub fn take_kpis(&mut self, figures: &[Figure]) {
         if self.kpis.is_empty() {
             self.kpis = figures.iter().map(|figure| (figure.clone(), Vec::new())).collect();
@@ -49,17 +49,17 @@ impl Batch {
     }
 }
 
-/// Times of many runs, in seconds.
+/// Sorted times of many runs, in seconds.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Times(Vec<f64>);
 
 impl Times {
-    /// Adds that of one run.
+    /// Adds the time of one run.
     pub fn take(&mut self, seconds: f64) {
         self.0.insert(self.0.partition_point(|known| *known < seconds), seconds);
     }
 
-    /// A quantile of them: 0.5 is the median, 1 the worst.
+    /// Returns a quantile: 0.5 is the median, 1 the maximum.
     #[must_use]
     pub fn quantile(&self, share: f64) -> f64 {
         let last = self.0.len().saturating_sub(1);
@@ -69,19 +69,20 @@ impl Times {
     }
 }
 
-/// How far a batch is.
+/// Progress of a batch.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Progress {
-    /// Runs that have ended.
+    /// Number of finished runs.
     pub done: u64,
-    /// Virtual time played in them, in seconds.
+    /// Simulated time of the finished runs, in seconds.
     pub played_s: f64,
 }
 
-/// Plays every seed of `seeds` on `jobs` threads. `progress` is called after each run, from any of them.
+/// Runs every seed of `seeds` on `jobs` threads. `progress` is called after each run, from any of the
+/// threads.
 ///
 /// # Errors
-/// The failure of the lowest seed that failed; no further seeds are begun after one.
+/// Returns the failure of the lowest failed seed. No new runs start after a failure.
 pub fn run_seeds(
     scenario: &Scenario,
     seeds: Range<u64>,

@@ -1,4 +1,4 @@
-//! The scenarios that come with the program.
+//! The built-in scenarios and the files they refer to.
 
 use std::io;
 use std::path::Path;
@@ -9,7 +9,7 @@ use super::scenario::{Scenario, ScenarioError};
 
 macro_rules! scenarios {
     ($($name:literal,)*) => {
-        /// Name and text of each.
+        /// Name and text of each built-in scenario.
         const ALL: &[(&str, &str)] =
             &[$(($name, include_str!(concat!("../../scenarios/", $name, ".toml"))),)*];
     };
@@ -34,7 +34,7 @@ scenarios! {
 
 macro_rules! files {
     ($($path:literal,)*) => {
-        /// Files that scenarios name: path and text of each.
+        /// Path and text of each built-in file that scenarios can refer to.
         const FILES: &[(&str, &str)] = &[$(($path, include_str!(concat!("../../../", $path))),)*];
     };
 }
@@ -50,10 +50,10 @@ files! {
     "simulations/scenarios/alpine.graphml",
 }
 
-/// Largest scenario, manifest or topology.
+/// Maximum size of a scenario, manifest or topology file.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// What is in a file that a scenario names: one in its folder, or one that comes with the program.
+/// Reads a file that a scenario refers to, from the scenario's folder or else from the built-in files.
 pub(super) fn beside(folder: Option<&Path>, file: &str) -> Result<String, String> {
     let own = match folder.map(|folder| read(&folder.join(file))) {
         Some(Ok(text)) => return Ok(text),
@@ -74,7 +74,7 @@ pub(super) fn beside(folder: Option<&Path>, file: &str) -> Result<String, String
     ))
 }
 
-/// Reads a scenario, or a file that it names. XML may declare that it is in Latin-1 (XML 1.0, 4.3.3).
+/// Reads a scenario or a file that it refers to. XML files may declare Latin-1 encoding (XML 1.0, 4.3.3).
 pub(super) fn read(path: &Path) -> io::Result<String> {
     text::read_file(path, FILE_BYTES_MAX).or_else(|error| {
         let bytes =
@@ -86,12 +86,12 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
     })
 }
 
-/// Names of the scenarios that come with the program, and what each is for.
+/// Returns the name and description of each built-in scenario.
 pub fn builtin() -> impl Iterator<Item = (&'static str, String)> {
     ALL.iter().map(|(name, text)| (*name, Scenario::parse(name, text).map(|s| s.about).unwrap_or_default()))
 }
 
-/// One of them; `None` if none is called so.
+/// Returns the built-in scenario with this name, if there is one.
 #[must_use]
 pub fn builtin_called(name: &str) -> Option<Result<Scenario, ScenarioError>> {
     let (name, text) = ALL.iter().find(|(known, _)| *known == name)?;

@@ -1,4 +1,4 @@
-//! Feeding the cores and carrying out what they want, in order, with a crash at any point.
+//! Feeds inputs to the cores and executes their outputs in order, with a possible crash at any point.
 
 mod elector;
 mod home;
@@ -10,25 +10,25 @@ use super::net::MILLION;
 use super::process::Ticks;
 use super::world::{Core, Event, World};
 
-/// One step in so many is given to a copy of its core again: a copy of all that a large cluster's lead knows is dear, so
-/// there it is one in as many as its nodes explain.
+/// One step in this many is replayed on a clone of its core. Cloning the lead of a large cluster is
+/// expensive, so the interval grows with the number of nodes.
 const REPLAYED: usize = 16;
 
-/// Where a step ends: when the process dies amid it, only so many of its outputs are carried out.
+/// The extent to which a step's outputs are executed. In every variant but `Whole` the process crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     Whole,
-    /// So many records are written, and nothing leaves.
+    /// Only this many records are written, and no other output is executed.
     Writing(usize),
-    /// The batch of its records is torn, and nothing leaves.
+    /// The batch of records is torn, and no other output is executed.
     Torn,
-    /// All records are written, and so many of the others carried out.
+    /// All records are written, and only this many of the other outputs are executed.
     Leaving(usize),
 }
 
 impl World {
-    /// Parts what a core wants done into records, which are written first, and the rest, and says how far its process gets
-    /// with that. `None`: the disk takes nothing, and the core is gone.
+    /// Splits a core's outputs into records, which are written first, and the rest, and decides how far the
+    /// process gets. Returns `None` if the disk is full, which fails the core.
     pub(super) fn sort_out<R, O>(
         &mut self,
         at: usize,
@@ -67,7 +67,7 @@ impl World {
         }
     }
 
-    /// Any of several, by lot; the only one without.
+    /// Picks a random element. Draws no random number if there is only one.
     fn any_of<'a, T>(&mut self, several: &'a [T]) -> Option<&'a T> {
         let at = if several.len() > 1 { self.rng.usize(0..several.len()) } else { 0 };
         several.get(at)
@@ -78,7 +78,7 @@ impl World {
         self.rng.usize(0..REPLAYED.max(nodes * nodes / 4)) == 0
     }
 
-    /// Whether a disk takes what is to be written; if not, the core that wants it fails, and is started again later.
+    /// Returns `true` if the disk accepts writes. Otherwise fails the core, which is restarted later.
     fn can_write(&mut self, at: usize, core: Core) -> bool {
         if self.machines[at].disk.full_until <= self.now {
             return true;
@@ -88,7 +88,7 @@ impl World {
         false
     }
 
-    /// A core is gone until its supervisor starts it again from its journal.
+    /// Stops a core until its supervisor restarts it from its journal.
     pub(crate) fn fail_core(&mut self, at: usize, core: Core) {
         let life = self.machines[at].life;
         let Some(process) = &mut self.machines[at].process else { return };
@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    /// A core of a process is to be called at a time of its own clock, unless it is called before.
+    /// Schedules a core's next tick for a time on its machine's clock, unless an earlier tick is scheduled.
     pub(super) fn plan(
         &mut self,
         at: usize,

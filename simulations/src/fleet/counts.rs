@@ -1,4 +1,4 @@
-//! What happened in a run, counted.
+//! Event counters of a fleet run.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +16,7 @@ impl FaultCounts {
         *self.0.entry(kind).or_default() += 1;
     }
 
-    /// How often each kind happened.
+    /// Returns the number of faults of each kind.
     pub fn iter(&self) -> impl Iterator<Item = (FaultKind, u64)> {
         self.0.iter().map(|(kind, count)| (*kind, *count))
     }
@@ -24,7 +24,7 @@ impl FaultCounts {
 
 macro_rules! counts {
     ($($(#[$doc:meta])* $name:ident: $label:literal,)*) => {
-        /// What happened in one run or in many.
+        /// Event counters of one run or of many.
         #[derive(Debug, Clone, PartialEq, Eq, Default)]
         pub struct Counts {
             /// Faults by kind.
@@ -33,10 +33,10 @@ macro_rules! counts {
         }
 
         impl Counts {
-            /// Names of all that is counted.
+            /// Names of all counters.
             pub const NAMES: &[&str] = &[$(stringify!($name),)*];
 
-            /// What is counted under a name.
+            /// Returns the counter with this name.
             #[must_use]
             pub fn called(&self, name: &str) -> Option<u64> {
                 match name {
@@ -45,7 +45,7 @@ macro_rules! counts {
                 }
             }
 
-            /// Adds those of another run.
+            /// Adds the counters of another run.
             pub fn add(&mut self, other: &Counts) {
                 for (kind, count) in other.faults.iter() {
                     *self.faults.0.entry(kind).or_default() += count;
@@ -53,7 +53,7 @@ macro_rules! counts {
                 $(self.$name += other.$name;)*
             }
 
-            /// What was counted, with its label.
+            /// Returns each counter with its label.
             #[must_use]
             pub fn lines(&self) -> Vec<(String, u64)> {
                 let faults = self.faults.iter().map(|(kind, count)| (format!("faults: {kind:?}"), count));
@@ -66,7 +66,7 @@ macro_rules! counts {
 }
 
 impl Counts {
-    /// What a scenario wants to have happened, and has not.
+    /// Returns the events that the scenario requires but that never occurred.
     #[must_use]
     pub fn missing(&self, scenario: &Scenario) -> Vec<String> {
         let wanted = scenario.ends.happens.iter().filter(|name| self.called(name) == Some(0));
@@ -81,7 +81,7 @@ impl Counts {
 }
 
 impl World {
-    /// Nothing has happened that the scenario says never does.
+    /// Checks that no event occurred that the scenario forbids.
     pub(crate) fn check_never(&self) -> Result<(), Violation> {
         let never = self.scenario.ends.never.iter();
         let happened = never.filter_map(|name| Some((name, self.counts.called(name)?)));
@@ -107,41 +107,41 @@ counts! {
     sent: "control messages sent",
     /// Control messages delivered.
     delivered: "control messages delivered",
-    /// For which there was no connection.
+    /// Control messages dropped for lack of a connection.
     undelivered: "control messages without a way",
-    /// That the network lost.
+    /// Control messages lost by the network.
     lost: "control messages lost",
-    /// That came twice.
+    /// Control messages delivered twice.
     repeated: "control messages repeated",
-    /// That came again seconds later, with all around them.
+    /// Control messages repeated seconds later, together with their neighbours.
     echoes: "control messages that came once more, much later",
-    /// Held up for half a second or more.
+    /// Control messages delayed by half a second or more.
     delayed: "control messages held up",
-    /// That were not their sender's to send.
+    /// Control messages refused because the sender was not authorised to send them.
     refused: "control messages refused",
-    /// Connections closed because of facts that do not go on from what is known.
+    /// Connections closed because a gossip delta did not continue the known state.
     gossip_refused: "connections closed because of gossip",
-    /// Members called dead.
+    /// Members declared dead.
     deaths: "members called dead by another",
-    /// Members that noticed that they hear nobody.
+    /// Members that noticed that they were cut off.
     cut_offs: "members that noticed to be cut off",
     /// Processes killed.
     crashes: "processes killed",
-    /// Of them leads.
+    /// Leads killed.
     lead_crashes: "leads killed",
-    /// Of them hubs.
+    /// Hubs killed.
     hub_crashes: "hubs killed",
-    /// Killed between two outputs of one step.
+    /// Processes killed between two outputs of one step.
     crashes_amid_outputs: "processes killed amid the outputs of a step",
     /// Machines rebooted.
     reboots: "machines rebooted",
     /// Journals lost.
     disk_losses: "disks lost",
-    /// Batches of records amid which a process died.
+    /// Batches of records torn by a crash.
     torn: "batches torn by a crash",
     /// Syncs of a slow disk.
     slow_syncs: "syncs that took their time",
-    /// What a core heard only when its records were synced.
+    /// Inputs that waited for a core's records to be synced.
     heard_after_sync: "inputs that waited for a sync",
     /// Records that could not be written.
     writes_refused: "writes refused by a full disk",
@@ -157,58 +157,58 @@ counts! {
     scaled: "applications scaled",
     /// Applications deleted.
     deleted: "applications deleted",
-    /// Applications gone for good.
+    /// Applications permanently removed.
     removed: "applications removed",
     /// Nodes cordoned or drained.
     drains: "nodes cordoned or drained",
-    /// Promises of nodes that reached their lead.
+    /// Commits of nodes that reached their lead.
     placements: "placements",
-    /// On another node than the last.
+    /// Placements on a different node than before.
     moves: "moves to another node",
-    /// In another cluster than the last.
+    /// Placements in a different cluster than before.
     migrations: "moves to another cluster",
-    /// Terms begun by a lead that knew nodes.
+    /// Terms begun by a lead that already knew of nodes.
     takeovers: "takeovers",
-    /// Leads that another member followed.
+    /// Leads succeeded by another member.
     successions: "leads succeeded by another member",
     /// Voters admitted.
     voters_added: "voters admitted",
     /// Voters removed.
     voters_removed: "voters removed",
-    /// Copies taken over by a lead that did not know of them.
+    /// Copies adopted by a lead that did not know of them.
     taken_over: "copies found running and kept",
     /// Nodes waited out.
     nodes_lost: "nodes waited out",
     /// Nodes that came back.
     nodes_back: "nodes that came back",
-    /// Leads that missed most of their nodes at once.
+    /// Brakes engaged by a lead that lost contact with most of its nodes at once.
     brakes_engaged: "brakes of leads engaged",
-    /// Ended by return.
+    /// Brakes of leads that ended because nodes came back.
     brakes_released: "brakes of leads released",
-    /// Homes that missed most clusters.
+    /// Brakes engaged by a home that lost contact with most clusters.
     home_brakes: "brakes of homes engaged",
-    /// Left-behind copies ordered to stop.
+    /// Obsolete copies ordered to stop.
     revocations: "copies revoked",
-    /// Copies that served until the next one was ready.
+    /// Copies that served until their replacement was ready.
     overlaps: "copies replaced by overlap",
-    /// Replicas whose cluster did not hear their home for too long.
+    /// Replicas whose cluster had no contact with their home for too long.
     homes_lost: "replicas whose cluster lost their home",
-    /// Replicas whose home did not hear their cluster for too long.
+    /// Replicas whose home had no contact with their cluster for too long.
     clusters_lost: "replicas whose home lost their cluster",
-    /// Two copies brought back to one.
+    /// Replicas reduced from two copies to one after a reconnect.
     reconciled: "reconnects that brought two copies back to one",
     /// Applications adopted.
     adopted: "applications adopted",
     /// Homes that gave an application up.
     gave_up: "homes that gave an application up",
-    /// Mandates asked back.
+    /// Mandates recalled.
     recalls: "mandates asked back",
-    /// Mandates that went back.
+    /// Mandates handed back.
     handed_back: "mandates handed back",
     /// Copies stopped by the guard.
     guard_kills: "copies stopped by the guard",
-    /// Messages given twice to a copy of a core.
+    /// Messages delivered a second time to a clone of a core.
     replays: "messages replayed to a copy",
-    /// Recoveries compared with the snapshot's.
+    /// Recoveries from the journal compared with recovery from a snapshot.
     recoveries: "recoveries compared",
 }

@@ -1,4 +1,4 @@
-//! Disks that take their time, and batches torn by a crash.
+//! Simulated slow disks, and journal batches torn by a crash.
 //!
 //! As in production a core stands still while its records are synced: what depends on them leaves afterwards, and what
 //! arrives meanwhile is heard then. Everything else of its process goes on. What is left of a batch that was being written
@@ -19,12 +19,12 @@ use super::machine::Journal;
 use super::world::{Core, Event, World};
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// How long a slow disk takes to sync, in microseconds.
+/// Sync duration of a slow disk, in microseconds.
 const SLOW_SYNC: std::ops::Range<u64> = 5_000..900_000;
-/// Records of a batch when a journal is written anew.
+/// Records per batch when a journal is rewritten.
 const BATCH: usize = 1_024;
 
-/// What one core has to say, and hears, once its records are synced.
+/// The inputs and outputs of one core that wait for its records to be synced.
 #[derive(Debug)]
 pub(crate) struct Waiting<I, O> {
     until: Option<u64>,
@@ -39,7 +39,7 @@ impl<I, O> Default for Waiting<I, O> {
 }
 
 impl<I, O> Waiting<I, O> {
-    /// Gives back an input that can be heard now.
+    /// Returns the input if the core can handle it now; otherwise queues it.
     pub(crate) fn take(&mut self, input: I) -> Option<I> {
         if self.until.is_none() {
             return Some(input);
@@ -56,19 +56,19 @@ impl<I, O> Waiting<I, O> {
         self.until.is_some()
     }
 
-    /// What to say now, if the sync has ended.
+    /// Returns the deferred outputs if the sync has ended.
     fn ended(&mut self, now: u64) -> Option<Vec<O>> {
         self.until.take_if(|until| *until <= now)?;
         Some(std::mem::take(&mut self.outputs))
     }
 
-    /// What to hear next, unless there is a next sync to wait for.
+    /// Returns the next queued input, unless another sync is in progress.
     fn next(&mut self) -> Option<I> {
         if self.is_on() { None } else { self.inputs.pop_front() }
     }
 }
 
-/// The cores of a process whose records are on their way to the disk.
+/// The sync queues of all cores of a process.
 #[derive(Debug, Default)]
 pub(crate) struct Syncing {
     pub(crate) ledger: Waiting<LedgerInput, LedgerOutput>,
@@ -85,7 +85,7 @@ impl Syncing {
         }
     }
 
-    /// A core has failed, and with it whatever waited for it.
+    /// Drops the queued inputs and outputs of a failed core.
     pub(crate) fn forget(&mut self, core: Core) {
         match core {
             Core::Ledger => self.ledger = Waiting::default(),
@@ -95,18 +95,18 @@ impl Syncing {
     }
 }
 
-/// What has become of the records of a step.
+/// The result of syncing the records of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Written {
     Synced,
-    /// What depends on them waits.
+    /// The sync is in progress; dependent outputs must wait.
     Later,
-    /// The process dies amid writing them.
+    /// The process crashes while writing the records.
     Torn,
 }
 
 impl World {
-    /// Syncs what a core has written in a step, `news` if that is anything.
+    /// Syncs the records that a core wrote in a step. `wrote` is true if there are any.
     pub(crate) fn sync(&mut self, at: usize, core: Core, step: Step, news: bool) -> Written {
         let (now, life) = (self.now, self.machines[at].life);
         if step == Step::Torn {
@@ -131,12 +131,12 @@ impl World {
         Written::Later
     }
 
-    /// A slow disk has synced what a core has written: it says what it had to say, and hears what has come meanwhile.
+    /// Completes a slow sync: executes the core's deferred outputs, then feeds it the queued inputs.
     pub(crate) fn synced(&mut self, at: usize, core: Core) -> Result<(), Violation> {
         let now = self.now;
         let machine = &mut self.machines[at];
         let Some(process) = &mut machine.process else { return Ok(()) };
-        // It has been held up, like one that was paused.
+        // The core was blocked, so it gets the same grace period as a paused process.
         machine.held_until = machine.held_until.max(now);
         match core {
             Core::Ledger => {
@@ -174,9 +174,9 @@ impl World {
     }
 }
 
-/// A journal, whatever its records are.
+/// A journal, independent of its record type.
 pub(crate) trait Synced {
-    /// Its last records are being written.
+    /// Marks the unsynced records as being written.
     fn begin(&mut self);
     fn sync(&mut self);
 }
@@ -200,8 +200,8 @@ impl super::machine::Disk {
         }
     }
 
-    /// A crash: what was not synced is gone, and of what was being written is there what the journal's reader accepts.
-    /// Returns how many batches were being written.
+    /// Simulates a crash. Unsynced records are lost; of a batch being written, only the part that the journal
+    /// reader accepts remains. Returns the number of batches that were being written.
     pub(crate) fn crash(&mut self, rng: &mut fastrand::Rng) -> Result<u64, Violation> {
         let torn = [self.ledger.crash(rng)?, self.election.crash(rng)?, self.home.crash(rng)?];
         Ok(torn.into_iter().map(u64::from).sum())
@@ -225,8 +225,8 @@ impl<R: WireMessage + Clone + PartialEq + Debug> Journal<R> {
         Ok(amid)
     }
 
-    /// The file when the last batch has come as far as to any byte, and whether that is all of it. It may have grown to its
-    /// full length already, and then ends in zeros.
+    /// Returns the file's bytes with the last batch cut at a random byte, and `true` if that batch is
+    /// complete. The file may already have its full length, in which case it ends in zeros.
     fn torn(&self, rng: &mut fastrand::Rng) -> Result<(Vec<u8>, bool), String> {
         let batch = |records| format::batch::<R>(records).map_err(|error| error.to_string());
         let mut bytes = format::header("simulated").to_vec();
@@ -234,7 +234,7 @@ impl<R: WireMessage + Clone + PartialEq + Debug> Journal<R> {
             bytes.extend(batch(records)?);
         }
         let last = batch(&self.records[self.synced..])?;
-        // Half of the time it ends in the first bytes, which say how long it is.
+        // Half of the time, cut within the batch's first bytes, which hold its length.
         let end = if rng.bool() { rng.usize(0..=last.len()) } else { rng.usize(0..=last.len().min(16)) };
         bytes.extend(&last[..end]);
         if rng.bool() {

@@ -1,5 +1,5 @@
-//! Users who bring manifests and move. What they do is what they do in production: at each stop the manifest is applied with
-//! the selectors of that stop, and again until their home has taken it.
+//! Users who apply manifests and move between stops. As in production, the manifest is applied at each stop
+//! with that stop's selectors, and retried until the home accepts it.
 
 use std::collections::BTreeMap;
 
@@ -11,30 +11,30 @@ use super::scenario::Act;
 use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 
-/// Time after which a manifest is applied again that nobody has taken.
+/// Delay before retrying a manifest that was not accepted.
 const AGAIN: u64 = 1_000_000;
-/// Applications from manifests are told from others by this part of their uid.
+/// Base of the uids of applications from manifests, which distinguishes them from generated ones.
 const UIDS: u32 = 0xb000_0000;
 
-/// Where the user of an application is.
+/// The location of an application's user.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Whereabouts {
     pub(crate) stop: usize,
-    /// Since when; `None` for where he began.
+    /// Time of arrival; `None` at the initial stop.
     pub(crate) since: Option<u64>,
 }
 
-/// Users by application and copy.
+/// User locations, by application and instance.
 pub(crate) type Endpoints = BTreeMap<(usize, usize), Whereabouts>;
 
-/// The uid of a copy of an application of the scenario.
+/// Returns the uid of one instance (`copy`) of a scenario's application.
 pub(crate) fn uid_of(app: usize, copy: usize) -> AppUid {
     let number = u32::try_from(app * 1_000 + copy).unwrap_or(u32::MAX - UIDS);
     AppUid(u128::from(UIDS + number) << 96)
 }
 
 impl World {
-    /// A user has moved.
+    /// Moves a user to a stop and applies the manifest for it.
     pub(crate) fn hand_over(&mut self, app: usize, copy: usize, stop: usize) -> Result<(), Violation> {
         self.counts.hand_overs += 1;
         self.endpoints.insert((app, copy), Whereabouts { stop, since: Some(self.now) });
@@ -42,13 +42,13 @@ impl World {
         self.apply_manifest(app, copy)
     }
 
-    /// A user applies his manifest as it is for where he is.
+    /// Applies a user's manifest with the selectors of the current stop.
     pub(crate) fn apply_manifest(&mut self, app: usize, copy: usize) -> Result<(), Violation> {
         let Some(shape) = self.scenario.apps.get(app) else { return Ok(()) };
         let first = Whereabouts { stop: shape.first_stop(copy), since: None };
         let stop = self.endpoints.entry((app, copy)).or_insert(first).stop;
         let at = match shape.home {
-            // Of a fleet that was made smaller, the last.
+            // If shrinking removed that cluster, use the last one.
             Some(cluster) => self.nodes_of(cluster.min(self.clusters.len()) - 1).start,
             None => 0,
         };

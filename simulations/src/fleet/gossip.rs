@@ -1,4 +1,4 @@
-//! What processes tell each other over their connections of what they know.
+//! Gossip between simulated processes over their connections.
 
 use codeco_membership::spread::talk::{Known as _, Outgoing};
 use codeco_membership::{MembershipInput, Parting, StateError};
@@ -11,11 +11,11 @@ use super::process::Link;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 
-/// What met a cut is sent again after this long, and then after twice as long each time, up to that.
+/// Initial and maximum delay before resending data that hit a cut. The delay doubles each time.
 const RESEND: (u64, u64) = (60_000, 1_000_000);
 
 impl World {
-    /// Every stream of a process has its core look for something to say.
+    /// Wakes the gossip sender of every connection of a process.
     pub(crate) fn poke(&mut self, at: usize) {
         self.poke_some(at, |_| true);
     }
@@ -70,7 +70,7 @@ impl World {
             let when = line.last_arrival;
             self.queue.push(when, Event::Gossip { to: peer, from: at, link, message: Box::new(word) });
         }
-        // Not at once again: what is said is not said twice.
+        // Wait at least a millisecond before the next send: everything pending has just been sent.
         let Some(line) = self.machines[at].process.as_ref().and_then(|p| p.links.get(&peer)) else { return };
         let when = self.when(at, line.talk.next()).max(self.now + 1_000);
         self.talk_at(at, peer, when);
@@ -92,7 +92,7 @@ impl World {
             return Ok(());
         };
         if !passes || line.blocked_until > now {
-            // Sent again until the connection is given up; what comes after it waits for it.
+            // The message is resent until the connection is given up. Later messages wait behind it.
             if line.blocked_until <= now {
                 line.resend = (2 * line.resend).clamp(RESEND.0, RESEND.1);
                 line.blocked_until = now + line.resend;
@@ -126,7 +126,8 @@ impl World {
         match message {
             GossipMessage::Sealed(sealed) if sealed.owner == sender => {
                 match process.knowledge.learn(clock, sealed, true) {
-                    // Of an earlier life: the member has been heard through others since.
+                    // `Old` is a delta of an earlier life: a later life of the member is already known
+                    // through relays.
                     Ok(()) | Err(StateError::Old { .. }) => {}
                     Err(error) => {
                         self.counts.gossip_refused += 1;
@@ -191,7 +192,7 @@ impl World {
         let knowledge = &process.knowledge;
         let (news, moved) = (knowledge.relayed.last() != relayed, knowledge.roster.last() != roster);
         if news || moved {
-            // Where a member is dialled concerns its own cluster; where a lead is, everybody.
+            // A member's address concerns only its own cluster; a lead's address concerns every peer.
             let leads = |owner: &Identity| knowledge.views.speakers().any(|view| view.identity == *owner);
             let to_all = owner.as_ref().is_none_or(leads);
             let cluster = owner.as_ref().and_then(Identity::cluster).cloned();
@@ -206,7 +207,7 @@ impl World {
         Ok(())
     }
 
-    /// Tells others what was written.
+    /// Releases the process's pending facts to its peers.
     pub(crate) fn tell(&mut self, at: usize) {
         let Some(process) = &mut self.machines[at].process else { return };
         if process.knowledge.tell_now() {
@@ -214,7 +215,7 @@ impl World {
         }
     }
 
-    /// Something was published: it is told in its time.
+    /// Schedules the paced flush of newly published facts.
     pub(crate) fn plan_tell(&mut self, at: usize) {
         let life = self.machines[at].life;
         let Some(process) = &self.machines[at].process else { return };
@@ -236,7 +237,7 @@ impl World {
         }
     }
 
-    /// How far the maps of others are known here, against how far they are.
+    /// Returns `true` if the process at `at` lacks facts that `owner` has published.
     pub(crate) fn lags_behind(&self, at: usize, owner: usize) -> bool {
         let (Some(here), Some(there)) = (&self.machines[at].process, &self.machines[owner].process) else {
             return false;

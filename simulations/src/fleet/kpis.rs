@@ -1,5 +1,5 @@
-//! What a use case is judged by, measured over a run. Every [`LOOK`] it is looked at what really runs, where, and how far apart
-//! that is, whatever the members believe.
+//! Measures the KPIs of a use case over a run. Every [`LOOK`] it samples the copies that really run and the
+//! delays between them, independently of the members' views.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,51 +16,51 @@ use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::runtime::State;
 
-/// Between two looks, in microseconds: no figure of time is surer than this.
+/// Sampling interval in microseconds, which limits the precision of all time KPIs.
 const LOOK: u64 = 50_000;
 
-/// A figure at the end of a run.
+/// The value of a KPI at the end of a run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Figure {
-    /// What it is, in words.
+    /// Description of the KPI.
     pub about: String,
     /// The value.
     pub value: f64,
-    /// Its unit.
+    /// The value's unit.
     pub unit: &'static str,
     /// The bound, in words.
     pub bound: String,
 }
 
-/// What has been seen of one figure of one application.
+/// Accumulated samples of one KPI for one application instance.
 #[derive(Debug, Default)]
 struct Seen {
     looks: u64,
-    /// Looks at which all was well.
+    /// Number of samples in which the condition held.
     well: u64,
-    /// Since when it has not been.
+    /// Start of the current period in which the condition does not hold.
     ill_since: Option<u64>,
-    /// The longest time that was, and the largest value.
+    /// The longest such period, or the largest value, depending on the KPI.
     most: f64,
-    /// Values, where a share of them counts.
+    /// All values, for percentile KPIs.
     values: Vec<f64>,
-    /// The move that was followed last, by when it was.
+    /// The time of the last user move that the service has followed.
     followed: Option<u64>,
 }
 
-/// Replicas that are ready, as numbers of machines, by service.
+/// The machines with a ready replica, by service.
 type Ready = BTreeMap<(AppUid, ServiceName), Vec<usize>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     apps: BTreeMap<(usize, usize), ResolvedApp>,
-    /// Applications of which everything has run at some time.
+    /// Applications that have been fully running at some time.
     complete: BTreeSet<(usize, usize)>,
     seen: BTreeMap<(usize, usize), Seen>,
 }
 
 impl World {
-    /// Begins to measure, if the scenario wants something measured.
+    /// Starts sampling if the scenario has KPIs.
     pub(crate) fn begin_to_watch(&mut self) {
         if self.scenario.kpis.is_empty() {
             return;
@@ -74,7 +74,7 @@ impl World {
         self.after(LOOK, Event::Watch);
     }
 
-    /// Looks at what is to be measured.
+    /// Takes one sample of all KPIs and schedules the next.
     pub(crate) fn look_at_kpis(&mut self) {
         self.after(LOOK, Event::Watch);
         let mut ready = Ready::new();
@@ -144,7 +144,8 @@ impl World {
                 if seen.followed == Some(*since) {
                     return;
                 }
-                // He has moved on before it had followed: it took at least as long as he stayed.
+                // The user moved again before the service had followed, so following took at least as long as
+                // the stay.
                 let before = seen.ill_since.replace(*since).filter(|before| before != since);
                 seen.values.extend(before.map(|before| seconds(since - before)));
                 let places: Vec<usize> =
@@ -192,8 +193,8 @@ impl World {
         }
     }
 
-    /// One way from the worst placed of some replicas to its nearest of others, in microseconds. Endless where one side is
-    /// missing.
+    /// Returns the largest one-way delay from a machine in `from` to its nearest machine in `to`, in
+    /// microseconds. Infinite if either side is empty.
     fn apart_us(&self, from: &[usize], to: &[usize]) -> f64 {
         from.iter().map(|from| self.nearest_us(*from, to)).reduce(f64::max).unwrap_or(f64::INFINITY)
     }
@@ -218,16 +219,16 @@ impl World {
         labels.filter(|(key, _)| key == REGION_LABEL).map(|(_, value)| value.clone()).next()
     }
 
-    /// The figures of the run.
+    /// Returns the KPI values of the run.
     ///
     /// # Errors
-    /// One that is out of its bounds, or for which there was nothing to measure.
+    /// Fails if a KPI is out of bounds or has no samples.
     pub(crate) fn judge(&self) -> Result<Vec<Figure>, Violation> {
         let mut figures = Vec::new();
         for (number, kpi) in self.scenario.kpis.iter().enumerate() {
             let of = || self.watch.seen.range((number, 0)..(number + 1, 0)).map(|(_, seen)| seen);
             let value = if let Some(percent) = kpi.measure.percent() {
-                // A user who is still waited for counts as well.
+                // A move that the service has not yet followed counts too.
                 let waiting = |seen: &Seen| seen.ill_since.map(|since| seconds(self.now - since));
                 let values = of().flat_map(|seen| seen.values.iter().copied().chain(waiting(seen)));
                 quantile(values.collect(), percent)
@@ -259,7 +260,8 @@ impl Seen {
         }
     }
 
-    /// The figure of one application; `None` where a share of the values of all of them counts.
+    /// Returns the value for one application instance; `None` for percentile KPIs, which pool the values of
+    /// all instances.
     #[allow(clippy::cast_precision_loss)]
     fn figure(&self, measure: &Measure, now: u64) -> Option<f64> {
         match measure {
@@ -273,7 +275,7 @@ impl Seen {
     }
 }
 
-/// The value that so many per cent of all do not exceed.
+/// Returns the smallest value that `percent` per cent of all values do not exceed.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
 fn quantile(mut values: Vec<f64>, percent: f64) -> Option<f64> {
     values.sort_by(f64::total_cmp);

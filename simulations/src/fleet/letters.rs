@@ -10,11 +10,11 @@ use codeco_protocol::messages::{Addressee, ControlMessage};
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 
-/// A message to a core of the same process.
+/// Delay of a message to a core of the same process, in microseconds.
 const WITHIN: std::ops::Range<u64> = 10..300;
 
 impl World {
-    /// Hands control messages to the network: what one step has for one member goes in one letter, in order.
+    /// Sends the control messages of one step, as one ordered batch per recipient.
     pub(crate) fn post(&mut self, from: usize, messages: Vec<(usize, ControlMessage)>) {
         let mut letters: Vec<(usize, Vec<ControlMessage>)> = Vec::new();
         for (to, message) in messages {
@@ -96,7 +96,7 @@ impl World {
         self.feed_home_all(to, to_home)
     }
 
-    /// Whether somebody is there who takes the message from its sender.
+    /// Returns `true` if the recipient is running and accepts this message from this sender.
     fn takes(&mut self, to: usize, from: usize, message: &ControlMessage) -> bool {
         let (machine, sender) = (&self.machines[to], &self.machines[from]);
         let Some(process) = &machine.process else { return false };

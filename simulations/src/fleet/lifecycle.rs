@@ -1,4 +1,5 @@
-//! Processes start, die and come back; what the disk gives back is compared with what was told to others.
+//! Starts, crashes and restarts of processes. Recovered state is checked against the messages sent before the
+//! crash.
 
 use codeco_membership::{MembershipInput, Ring};
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, Written};
@@ -18,11 +19,11 @@ use crate::engine::clock::Clock;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::State;
 
-/// Members remembered from an earlier life that are dialled at a start.
+/// Number of peers remembered from an earlier life that are dialled at start.
 const CONTACTS: usize = 4;
 
 impl World {
-    /// The process of a machine dies, all its cores with it. It comes back by itself.
+    /// Kills a machine's process with all its cores, and schedules its restart.
     pub(crate) fn crash(&mut self, at: usize) -> Result<(), Violation> {
         let span =
             if self.rng.bool() { self.rng.u64(10_000..800_000) } else { self.rng.u64(800_000..9_000_000) };
@@ -52,7 +53,7 @@ impl World {
         Ok(())
     }
 
-    /// The machine goes down with all that runs on it. Its clock begins anew.
+    /// Reboots a machine, killing everything on it. Its boot clock restarts.
     pub(crate) fn reboot(&mut self, at: usize) -> Result<(), Violation> {
         self.counts.reboots += 1;
         self.note(at, format_args!("reboots"));
@@ -69,7 +70,7 @@ impl World {
         Ok(())
     }
 
-    /// Whatever is on disk, a snapshot stands for it.
+    /// Checks that recovery from each journal equals recovery from its snapshot.
     fn compare_recoveries(&mut self, at: usize) -> Result<(), Violation> {
         let fresh = Incarnation(1);
         let machine = &self.machines[at];
@@ -138,7 +139,7 @@ impl World {
         }
         let life = self.machines[at].life;
         self.after(1, Event::Ring { at, life });
-        // Whom it knew, and hubs.
+        // Dial remembered peers and the hubs.
         let hubs = self.scenario.fleet.hubs;
         let known: Vec<_> = self.machines[at].disk.peers.iter().copied().collect();
         let cluster = self.machines[at].identity.cluster().cloned();
@@ -159,7 +160,7 @@ impl World {
         Ok(())
     }
 
-    /// A core is started from its journal.
+    /// Starts a core from its journal.
     pub(crate) fn revive(&mut self, at: usize, core: Core) -> Result<(), Violation> {
         match core {
             Core::Ledger => self.start_ledger(at),
@@ -250,7 +251,8 @@ impl World {
                 uid == replica.app
                     && held.into_iter().any(|m| m.id == *mandate && m.rule.offered_to >= Some(*term))
             });
-            // One that has given an application up to another home takes back what that one does not know of.
+            // A home that gave an application up to another home withdraws the mandates that the new home
+            // does not know.
             let retired = home.apps().all(|(uid, app)| uid != replica.app || app.retired);
             check(there || retired, Invariant::Durable, || {
                 format!(
@@ -271,7 +273,7 @@ impl World {
         }
     }
 
-    /// Outside of crashes: the live core's snapshot stands for all that is on its disk.
+    /// Checks, without a crash, that each live core's snapshot is equivalent to its journal.
     pub(crate) fn compare_snapshots(&mut self) -> Result<(), Violation> {
         let fresh = Incarnation(1);
         for machine in &self.machines {

@@ -1,4 +1,4 @@
-//! Connections between processes, and the membership over them.
+//! Connections between processes, and the membership protocol that runs over them.
 
 use codeco_membership::spread::talk::{Outgoing, Talk};
 use codeco_membership::{Liveness, MembershipInput, MembershipOutput, Parting};
@@ -12,15 +12,15 @@ use super::process::Link;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 
-/// A connection notices a silent peer after this long.
+/// Idle timeout of a connection.
 const IDLE: u64 = 5_000_000;
-/// A dial without an answer fails after this long.
+/// Timeout of an unanswered dial.
 const DIAL_TIMEOUT: u64 = 5_000_000;
-/// The first packet of a handshake is sent again after this long.
+/// Delay before the first handshake packet is resent.
 const FIRST_RETRY: u64 = 1_000_000;
-/// Pauses between two dials of one member: the first, and the longest.
+/// Initial and maximum back-off between dials of one member.
 const DIAL_PAUSE: (u64, u64) = (100_000, 5_000_000);
-/// What changes is looked at so much later, together with what else has changed.
+/// Delay before a process reacts to changed views, so that changes are batched.
 pub(super) const LOOK_AFTER: u64 = 50_000;
 
 impl World {
@@ -112,7 +112,8 @@ impl World {
         self.feed_ring(to, MembershipInput::Probe { from, probe })
     }
 
-    /// Whether a connection is kept whatever the membership makes of it: hubs, leads, voters.
+    /// Returns `true` if a connection stays open regardless of the membership protocol, as those to hubs,
+    /// leads and voters do.
     pub(crate) fn is_kept(&self, at: usize, peer: usize) -> bool {
         let machine = &self.machines[at];
         let Some(process) = &machine.process else { return false };
@@ -140,7 +141,7 @@ impl World {
             return;
         }
         patience.next = now;
-        // There and back for the handshake, and its last flight.
+        // The handshake takes one round trip plus its last flight.
         let span = 3 * self.net.delay(from, to, &mut self.rng);
         self.after(span, Event::Connect { from, to, life });
     }
@@ -155,11 +156,12 @@ impl World {
             let begun = self.machines[from].process.as_ref().and_then(|process| process.dials.get(&to));
             let tried = self.now - begun.map_or(self.now, |patience| patience.next);
             if self.machines[to].process.is_none() && self.net.passes(from, to) {
-                // Nobody listens there, and its machine says so.
+                // No process listens there, so the machine refuses the connection.
                 let span = self.rng.u64(20_000..1_000_000);
                 self.after(span, Event::DialFailed { at: from, to, life });
             } else if 2 * tried + FIRST_RETRY < DIAL_TIMEOUT {
-                // What is not answered is sent again after a second, and then after twice as long each time (RFC 9002, 6.2).
+                // An unanswered packet is resent after a second, and the delay doubles each time (RFC 9002,
+                // 6.2).
                 self.after(tried + FIRST_RETRY, Event::Connect { from, to, life });
             } else {
                 self.after(DIAL_TIMEOUT.saturating_sub(tried), Event::DialFailed { at: from, to, life });
@@ -217,7 +219,7 @@ impl World {
         self.feed_ring(at, MembershipInput::DialFailed(id))
     }
 
-    /// Ends a connection from one side; the other hears of it.
+    /// Closes a connection from one side and notifies the other.
     pub(crate) fn close(&mut self, at: usize, peer: usize, parting: Parting) -> Result<(), Violation> {
         let Some(process) = &self.machines[at].process else { return Ok(()) };
         let Some(link) = process.links.get(&peer).map(|link| link.id) else { return Ok(()) };
@@ -249,7 +251,7 @@ impl World {
         self.feed_ring(at, MembershipInput::Disconnected { member, parting })
     }
 
-    /// Connections of a process that is no more are noticed when they are silent for too long.
+    /// Schedules the idle timeout at the peers of a process that has died.
     pub(crate) fn orphan_links(&mut self, at: usize) {
         let Some(process) = &self.machines[at].process else { return };
         let links: Vec<(usize, u64)> = process.links.iter().map(|(peer, link)| (*peer, link.id)).collect();
@@ -258,7 +260,7 @@ impl World {
         }
     }
 
-    /// Connections across a cut are looked at when they would be silent for too long.
+    /// Schedules an idle check for every connection that crosses a cut.
     pub(crate) fn watch_cut_links(&mut self) {
         let mut across = Vec::new();
         for (a, machine) in self.machines.iter().enumerate() {
@@ -282,7 +284,7 @@ impl World {
         Ok(())
     }
 
-    /// Something about others is known that was not: whoever follows looks again.
+    /// Records that the process's knowledge of other members changed, and schedules a reconciliation.
     pub(crate) fn touch(&mut self, at: usize) {
         if let Some(process) = &mut self.machines[at].process {
             process.knowledge.known += 1;

@@ -1,4 +1,5 @@
-//! What a process makes of what it knows of others: who leads, who votes, which clusters there are, whom to reach.
+//! Reconciles a process with its views: derives the lead, the voters, the known clusters and the peers to
+//! dial.
 
 use codeco_placement::clusters::{clusters_of, keepers_of, others_of};
 use codeco_placement::election::elector::ElectorInput;
@@ -12,9 +13,9 @@ use super::process::Reaching;
 use super::world::World;
 use crate::engine::invariant::Violation;
 
-/// A home looks at clusters at least this often: what is known of them grows old.
+/// A home reconciles at least this often, because its knowledge of clusters ages.
 const HOME_LOOKS: u64 = 1_000_000;
-/// Clusters to whose leads connections are kept.
+/// Maximum number of other clusters to whose leads connections are kept.
 const CLUSTERS_MAX: usize = 64;
 
 impl World {
@@ -25,7 +26,7 @@ impl World {
         let Some(process) = &mut self.machines[at].process else { return Ok(()) };
         let news = process.looked != process.knowledge.known;
         process.looked = process.knowledge.known;
-        // Only homes ask how old it is what they know.
+        // Only homes use the age of a view.
         if process.is_home() && !process.ring.is_cut_off() {
             for (member, started) in process.ring.living_since() {
                 process.knowledge.views.refresh_life(clock, member, started);
@@ -66,7 +67,7 @@ impl World {
         Ok(())
     }
 
-    /// Tells a home what is known of clusters and of other members.
+    /// Feeds a home the current view of clusters, keepers and other members.
     pub(crate) fn inform_home(&mut self, at: usize) -> Result<(), Violation> {
         let clock = self.read_clock(at);
         let identity = self.machines[at].identity.clone();
@@ -83,7 +84,8 @@ impl World {
         self.feed_home(at, HomeInput::Others(others))
     }
 
-    /// Dials those to whom a connection is to be kept: hubs, the lead, voters, and leads of other clusters.
+    /// Dials the members that the process must stay connected to: hubs, the lead, voters and the leads of
+    /// other clusters.
     fn reach(&mut self, at: usize) {
         let now = self.now;
         let hubs = self.scenario.fleet.hubs;

@@ -1,4 +1,4 @@
-//! Machines: what outlives a process, and the process.
+//! Simulated machines: the state that outlives a process, and the process itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,21 +15,21 @@ use super::scenario::Declared;
 use crate::engine::clock::Clock;
 use crate::engine::runtime::Runtime;
 
-/// Records after which a journal is replaced by a snapshot.
+/// Number of records after which a journal is replaced by a snapshot.
 pub(crate) const COMPACT_AT: usize = 2_048;
 
-/// Machines that are down until then never come back.
+/// A `down_until` value that marks a machine as permanently down.
 pub(crate) const FOR_GOOD: u64 = u64::MAX / 8;
 
 /// A journal on a disk.
 #[derive(Debug, Clone)]
 pub(crate) struct Journal<R> {
     pub(crate) records: Vec<R>,
-    /// So many of them are surely there after a crash.
+    /// Number of records that are certain to survive a crash.
     pub(crate) synced: usize,
-    /// Whether the others are being written.
+    /// True while the unsynced records are being written.
     pub(crate) amid: bool,
-    /// Length at which it is replaced by a snapshot.
+    /// Length at which the journal is replaced by a snapshot.
     pub(crate) compact_at: usize,
 }
 
@@ -51,7 +51,7 @@ impl<R> Journal<R> {
         self.sync();
     }
 
-    /// Replaces a long journal whose last record is synced by a snapshot, if there is a core to make one.
+    /// Replaces a long, fully synced journal by a snapshot, if its core is running to make one.
     pub(crate) fn compact(&mut self, snapshot: Option<impl FnOnce() -> Vec<R>>) -> bool {
         if self.records.len() < self.compact_at || self.synced < self.records.len() {
             return false;
@@ -67,43 +67,43 @@ impl<R> Journal<R> {
     }
 }
 
-/// What is on a machine's disk.
+/// The contents and fault state of a machine's disk.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) ledger: Journal<LedgerRecord>,
     pub(crate) election: Journal<ElectionRecord>,
     pub(crate) home: Journal<HomeRecord>,
-    /// Members of the own cluster, and where they were.
+    /// Remembered members of the machine's cluster.
     pub(crate) peers: BTreeSet<MemberId>,
-    /// Until when nothing can be written.
+    /// Writes fail until this time.
     pub(crate) full_until: u64,
-    /// Until when it takes its time to sync.
+    /// Syncs are slow until this time.
     pub(crate) slow_until: u64,
-    /// Whether the process dies amid the next batch.
+    /// True if the process will crash while writing its next batch.
     pub(crate) tears: bool,
 }
 
-/// A node's part of a machine; a hub has none.
+/// The node-specific part of a machine. A hub has none.
 #[derive(Debug)]
 pub(crate) struct NodePart {
     pub(crate) cluster: usize,
     pub(crate) ledger: LedgerConfig,
     pub(crate) elector: ElectorConfig,
-    /// What it says of its cluster when it leads it.
+    /// The cluster labels that the node publishes when it leads.
     pub(crate) cluster_labels: Vec<(String, String)>,
     pub(crate) capacity: Resources,
     pub(crate) foreign: Resources,
-    /// Whether it says that it has more than it has.
+    /// True if the node reports more capacity than it has.
     pub(crate) lies: bool,
-    /// Whether an operator has ever had it drained.
+    /// True if an operator has ever drained the node.
     pub(crate) drained: bool,
     pub(crate) runtime: Runtime,
-    /// Promises that left this node and were not closed on its disk since.
+    /// Copies for which the node sent `Committed` and has not journalled `Closed` since.
     pub(crate) told: BTreeSet<(ReplicaId, Token)>,
 }
 
 impl NodePart {
-    /// What the scenario says of it, instead of what was drawn.
+    /// Overrides the randomly drawn properties with those that the scenario declares.
     pub(crate) fn declare(&mut self, declared: Declared, power_w: Option<(u64, u64)>) {
         self.cluster_labels = declared.cluster_labels;
         self.elector.lead.uplink = declared.uplink;
@@ -122,25 +122,27 @@ pub(crate) struct Machine {
     pub(crate) name: String,
     pub(crate) clock: Clock,
     pub(crate) boot: u64,
-    /// Number of the process; events of earlier ones are void.
+    /// Sequence number of the process. Events of earlier processes are ignored.
     pub(crate) life: u64,
     pub(crate) disk: Disk,
     pub(crate) node: Option<NodePart>,
     pub(crate) process: Option<Box<Process>>,
-    /// Until when the process does nothing.
+    /// The process is paused until this time.
     pub(crate) held_until: u64,
-    /// Whether it has too little time, until then.
+    /// The machine is overloaded until this time.
     pub(crate) slow_until: u64,
-    /// Until when every letter to it comes once more, and how much later.
+    /// End time and lag of the `Echo` fault, during which every batch to this machine is delivered a second
+    /// time.
     pub(crate) echo: (u64, u64),
-    /// Until when the machine stays down.
+    /// The machine stays down until this time.
     pub(crate) down_until: u64,
-    /// Offers that its home sent, with the highest term each, not handed back on disk since.
+    /// Mandates that the machine's home has offered and not journalled as handed back, each with the highest
+    /// term offered to.
     pub(crate) offered: BTreeMap<(ReplicaId, MandateId), Term>,
 }
 
 impl Machine {
-    /// Whether it never comes back.
+    /// Returns `true` if the machine is permanently down.
     pub(crate) fn is_gone(&self) -> bool {
         self.process.is_none() && self.down_until >= FOR_GOOD
     }
@@ -154,12 +156,12 @@ impl Machine {
     }
 }
 
-/// A member whose id is readable in the log.
+/// Returns the member id of a machine, chosen to be readable in the log.
 pub(crate) fn member(at: usize) -> MemberId {
     MemberId((at as u128 + 1) << 96)
 }
 
-/// Which machine a member is on.
+/// Returns the index of a member's machine.
 pub(crate) fn machine_of(member: MemberId) -> usize {
     usize::try_from(member.0 >> 96).unwrap_or(0).wrapping_sub(1)
 }

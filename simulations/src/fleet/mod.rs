@@ -1,30 +1,30 @@
-//! Whole fleets in one thread: hubs, leads and agents with the cores they have in production, in virtual time, from one
-//! seed.
+//! Simulates whole fleets in one thread: hubs, leads and agents with their production cores, in virtual time,
+//! from one seed.
 //!
-//! Each simulated process runs membership ([`codeco_membership::Ring`]), state maps and what is said of them over
-//! each connection ([`codeco_membership::spread::talk::Talk`]), ledger, elector with lead, and home; the simulator stands for
-//! connections, disks, clocks, runtimes, guards and users. One file each:
+//! Each simulated process runs membership ([`codeco_protocol::gossip::Ring`]), the state maps with a gossip
+//! sender for each connection ([`codeco_actors::fabric::talk::Talk`]), a ledger, an elector with its lead,
+//! and a home. The simulator provides connections, disks, clocks, runtimes, guards and users.
 //!
-//! | file | what |
+//! | file | purpose |
 //! |---|---|
-//! | `scenario` | what is played, as read from TOML |
-//! | `run` | one run: a plan drawn from the seed, a phase with faults, a phase in which everything must converge |
+//! | `scenario` | the scenario, as read from TOML |
+//! | `run` | one run: a plan drawn from the seed, a fault phase, a convergence phase |
 //! | `world` | machines and events |
-//! | `machine`, `process` | what outlives a process, and the process |
-//! | `links`, `gossip`, `letters` | connections and membership, and what is said over them |
-//! | `cores` | cores fed, journals written, outputs carried out, with a crash at any point |
-//! | `disks` | slow ones, and batches torn by a crash |
+//! | `machine`, `process` | the state that outlives a process, and the process |
+//! | `links`, `gossip`, `control` | connections and membership, gossip, control messages |
+//! | `cores` | feeding cores, writing journals and executing outputs, with a crash at any point |
+//! | `disks` | slow disks, and batches torn by a crash |
 //! | `lifecycle` | starts, crashes, recoveries |
-//! | `netma` | what a process measures of the network |
-//! | `roster` | whom it has heard of |
-//! | `looking` | what a process makes of what it knows of others |
-//! | `workloads` | what runs, and the guard |
+//! | `netma` | network measurements of a process |
+//! | `roster` | the members that a process knows of |
+//! | `reconcile` | deriving lead, voters and connections from a process's views |
+//! | `workloads` | running copies, and the guard |
 //! | `acts`, `users` | faults, operators, users |
-//! | `endpoints` | users with manifests, who move |
-//! | `kpis` | what a use case is judged by |
-//! | `topology` | where sites lie, and how far apart |
-//! | `invariants` | what must hold, one file for each promise |
-//! | `pace`, `profile` | how fast a run is, and where its time goes |
+//! | `endpoints` | users who apply manifests and move |
+//! | `kpis` | measuring the KPIs of a use case |
+//! | `topology` | locations of sites, and delays between them |
+//! | `invariants` | the invariants, one per file |
+//! | `speed`, `profile` | the speed of a run, and its time profile |
 
 mod acts;
 mod alarm;

@@ -1,4 +1,4 @@
-//! The network between machines: who reaches whom, how long that takes, and what gets lost.
+//! The simulated network between machines: reachability, delay and loss.
 
 use super::scenario::NetShape;
 
@@ -20,7 +20,7 @@ impl Side {
     }
 }
 
-/// What gets through nothing of: from one side to the other.
+/// A one-way cut: no packet passes from `from` to `to`.
 #[derive(Debug, Clone)]
 struct Cut {
     id: u64,
@@ -31,26 +31,26 @@ struct Cut {
 #[derive(Debug)]
 pub(crate) struct Net {
     shape: NetShape,
-    /// The site of each machine: those of a cluster are in one place.
+    /// The site of each machine. All machines of a cluster share one site.
     sites: Vec<u32>,
-    /// One way between two sites, in microseconds.
+    /// One-way delay between two sites, in microseconds.
     between: Vec<Vec<u32>>,
     cuts: Vec<Cut>,
     next_cut: u64,
-    /// Packets lost, of a million, while it storms.
+    /// Packets lost per million. Higher during the fault phase.
     pub(crate) loss: u32,
-    /// Messages repeated, of a million.
+    /// Messages repeated, per million.
     pub(crate) repeat: u32,
-    /// Messages held up for seconds, of a million.
+    /// Messages delayed by seconds, per million.
     pub(crate) hold_up: u32,
 }
 
 pub(crate) const MILLION: u32 = 1_000_000;
-/// A packet that is lost is sent again after this long, and so on, twice as long each time.
+/// Delay before a lost packet is resent. It doubles with each loss.
 const RESEND: u64 = 60_000;
-/// Until so many times.
+/// Maximum number of doublings.
 const TRIES: u32 = 4;
-/// A letter that takes longer is given up.
+/// A batch that takes longer than this is dropped.
 const CALL_TIMEOUT: u64 = 1_000_000;
 
 impl Net {
@@ -67,7 +67,7 @@ impl Net {
         }
     }
 
-    /// From now on everything arrives.
+    /// Heals all cuts and resets loss, repeats and delays to their base rates.
     pub(crate) fn clear_up(&mut self) {
         self.cuts.clear();
         (self.loss, self.repeat, self.hold_up) = (self.shape.loss_per_million, 0, 0);
@@ -89,14 +89,14 @@ impl Net {
         !self.cuts.iter().any(|cut| cut.from.has(from) && cut.to.has(to))
     }
 
-    /// One way, without what may be lost.
+    /// Draws a one-way delay, ignoring loss.
     pub(crate) fn delay(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> u64 {
         let (a, b) = (self.sites[from] as usize, self.sites[to] as usize);
         let base = u64::from(self.between[a][b]);
         base + rng.u64(self.shape.delay_us.0..=self.shape.delay_us.1)
     }
 
-    /// What it takes in the mean, in microseconds; `None` if nothing gets through.
+    /// Returns the mean one-way delay in microseconds; `None` across a cut.
     #[allow(clippy::cast_precision_loss)]
     pub(crate) fn usual_delay(&self, from: usize, to: usize) -> Option<f64> {
         let (a, b) = (self.sites[from] as usize, self.sites[to] as usize);
@@ -105,7 +105,7 @@ impl Net {
         self.passes(from, to).then(|| f64::from(self.between[a][b]) + within)
     }
 
-    /// There and back of one packet, in microseconds; `None` if one of the two is lost.
+    /// Draws the round-trip time of one packet in microseconds; `None` if it is lost in either direction.
     pub(crate) fn round_trip(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> Option<u64> {
         let both = self.delay(from, to, rng) + self.delay(to, from, rng);
         let lost = self.loses(rng) || self.loses(rng);
@@ -116,7 +116,7 @@ impl Net {
         self.loss > 0 && rng.u32(0..MILLION) < self.loss
     }
 
-    /// How long something takes that is sent again until it arrives.
+    /// Draws the delay of stream data, which is resent until it arrives.
     pub(crate) fn stream(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> u64 {
         let (mut span, mut again) = (self.delay(from, to, rng), RESEND);
         while self.loses(rng) {
@@ -126,7 +126,8 @@ impl Net {
         span
     }
 
-    /// The same of a letter, which may be held up besides. `None`: nobody waits for it any more.
+    /// Draws the delay of a batch of control messages, which may also be held up. Returns `None` if the batch
+    /// times out.
     pub(crate) fn letter(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> Option<u64> {
         let mut span = self.stream(from, to, rng);
         if span > CALL_TIMEOUT {

@@ -1,5 +1,5 @@
-//! What a simulated process measures of the network: the core that does so in production, [`Netma`], shown what a transport
-//! would have counted on each connection since the last look.
+//! Network measurement in a simulated process. The production core, [`Netma`], gets the statistics that a
+//! transport would have collected on each connection since the last sample.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,18 +17,19 @@ use super::process::Link;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 
-/// Between two looks: at least, when a connection has come or gone, and otherwise. As in `codeco_actors::netma`.
+/// Sampling intervals: the minimum, used after a connection opens or closes, and the regular one. As in
+/// `codeco_actors::netma`.
 const LOOK: (u64, u64) = (250_000, 1_000_000);
 /// Largest UDP payload of every path.
 const MTU: u16 = 1_452;
 
-/// See the module.
+/// The network measurement state of one process.
 #[derive(Debug)]
 pub(crate) struct Eye {
     core: Netma,
-    /// Where others say that they are.
+    /// The network coordinates that other members have announced.
     pub(crate) points: BTreeMap<MemberId, Coordinate>,
-    /// What probes have measured since the last look.
+    /// Round-trip times that probes have measured since the last sample.
     echoes: BTreeMap<MemberId, Micros>,
     paths: BTreeMap<usize, PathSample>,
     looked: u64,
@@ -42,7 +43,8 @@ impl Eye {
         Self { core, points, echoes, paths, looked: 0 }
     }
 
-    /// What the transport has counted on a connection: one packet a look, and its acknowledgement if both get through.
+    /// Simulates a connection's transport statistics: one packet per sample, acknowledged if both directions
+    /// get through.
     fn path(
         &mut self,
         at: usize,
@@ -78,7 +80,7 @@ impl Eye {
 }
 
 impl World {
-    /// A process looks at its connections, and spreads what is news.
+    /// Samples a process's connections and publishes changed measurements.
     pub(crate) fn measure(&mut self, at: usize) -> Result<(), Violation> {
         let clock = self.read_clock(at);
         let (net, rng) = (&self.net, &mut self.rng);
@@ -117,7 +119,7 @@ impl World {
         Ok(())
     }
 
-    /// A connection has come or gone: its process looks soon.
+    /// Schedules an early sample after a connection has opened or closed.
     pub(crate) fn measure_soon(&mut self, at: usize) {
         let eye = self.machines[at].process.as_ref().and_then(|process| process.eye.as_ref());
         if let Some(when) = eye.map(|eye| eye.looked + LOOK.0) {

@@ -1,4 +1,4 @@
-//! How fast a fleet is played on one core, and where the time goes.
+//! Measures how fast a fleet is simulated on one core, and where the time goes.
 
 use std::time::Instant;
 
@@ -10,31 +10,31 @@ use super::series::seconds;
 use super::world::World;
 use crate::engine::invariant::Violation;
 
-/// A span of a run.
+/// The duration of one phase of a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Span {
     /// Virtual time, in seconds.
     pub played_s: f64,
-    /// What it took, in seconds.
+    /// Real time, in seconds.
     pub took_s: f64,
 }
 
-/// See the module.
+/// The speed and time profile of a run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Pace {
-    /// From nothing until faults begin: all members join, and applications are placed.
+    /// The phase before faults begin, in which all members join and applications are placed.
     pub start: Span,
-    /// While nodes and applications come and go.
+    /// The phase in which nodes and applications come and go.
     pub churn: Span,
-    /// Events of the latter.
+    /// Events handled in the churn phase.
     pub events: u64,
-    /// Copies placed in all of it.
+    /// Copies placed in the whole run.
     pub placements: u64,
-    /// What each kind of event took while nodes and applications came and went, the dearest first.
+    /// Time spent on each kind of event in the churn phase, most expensive first.
     pub shares: Vec<(&'static str, Share)>,
 }
 
-/// Plays `scenario` until its faults end, with every promise checked, on this thread.
+/// Runs `scenario` on this thread until its faults end, with all invariants checked.
 ///
 /// # Errors
 /// As [`super::run`].

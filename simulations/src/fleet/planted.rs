@@ -1,4 +1,5 @@
-//! Defects planted on purpose, to see that the simulator finds them: each makes the fleet behave as if a core had it.
+//! Deliberately planted defects, which prove that the simulator finds bugs. Each makes the fleet behave as if
+//! a core had it.
 
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, LedgerRecord, RuntimeFact};
@@ -14,28 +15,28 @@ use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 use crate::engine::runtime::State;
 
-/// A defect.
+/// A planted defect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Planted {
-    /// A ledger's records are not synced before what follows from them leaves.
+    /// A ledger's records are not synced before the outputs that depend on them are executed.
     LedgerForgetsToSync,
-    /// A lead that takes office does not wait until each node has reported or was waited out.
+    /// A new lead does not wait until each node has reported or has been waited out.
     LeadSkipsTheWait,
-    /// What is merged into a map is judged by its version alone, whichever life of its owner it is of.
+    /// Deltas are merged into a state map by version alone, ignoring the owner's life.
     MergeIgnoresTheIncarnation,
-    /// What a node has closed is remembered only for as long as a reservation lives.
+    /// A node remembers a closed attempt only for the lifetime of a reservation.
     ClosedIsForgotten,
-    /// Nodes count their lease from when it arrives.
+    /// Nodes count their lease from the arrival of the grant.
     LeaseFromReceipt,
-    /// A lead that is connected to a hub again drops what that hub does not list.
+    /// A lead that reconnects to a hub drops the applications that the hub does not list.
     ReconnectDropsUnlisted,
     /// Leads have no brake.
     BrakeIsOff,
 }
 
 impl Planted {
-    /// All of them.
+    /// All defects.
     pub const ALL: [Self; 7] = [
         Self::LedgerForgetsToSync,
         Self::LeadSkipsTheWait,
@@ -48,8 +49,8 @@ impl Planted {
 }
 
 impl World {
-    /// A lead has taken office: with the defect it hears at once, as if of each node, that its copies have stopped and it
-    /// holds nothing.
+    /// Plants `LeadSkipsTheWait`: feeds a new lead forged messages from each node, saying that its copies
+    /// have stopped and it holds nothing.
     pub(crate) fn skip_the_wait(&mut self, at: usize, term: Term) -> Result<(), Violation> {
         if self.planted != Some(Planted::LeadSkipsTheWait) {
             return Ok(());
@@ -82,8 +83,8 @@ impl World {
         Ok(())
     }
 
-    /// With the defect, a ledger remembers what it has closed only for as long as a reservation could have lived: an order
-    /// that comes later is a new one to it.
+    /// Plants `ClosedIsForgotten`: the ledger forgets a closed attempt after a reservation's lifetime, and
+    /// treats a later order as new.
     pub(crate) fn forget_closed(&mut self, at: usize, order: &ControlMessage) {
         let ControlMessage::Reserve { replica, token, ttl, .. } = order else { return };
         if self.planted != Some(Planted::ClosedIsForgotten) {
@@ -99,7 +100,8 @@ impl World {
         if since.is_none_or(|since| self.now < since + ttl.0) {
             return;
         }
-        // A ledger has no way to forget: another one takes its place, from a journal without it, and with the same lease.
+        // A ledger cannot forget, so replace it with one recovered from a journal without the record, and
+        // give it the same lease.
         let mut records = ledger.snapshot();
         records.retain(|record| !matches!(record, LedgerRecord::Closed { replica: id, .. } if id == replica));
         let config = LedgerConfig { first_nonce: self.rng.u64(..), ..node.ledger.clone() };
@@ -131,7 +133,7 @@ impl World {
         *ledger = forgetful;
     }
 
-    /// With the defect, what a node guards may run for as long as a lease lasts from now on.
+    /// Plants `LeaseFromReceipt`: extends the guard's lease to a full duration from now.
     pub(crate) fn lease_from_receipt(&mut self, at: usize, duration: Micros) {
         if self.planted == Some(Planted::LeaseFromReceipt) {
             let until = self.read_clock(at) + duration;
@@ -139,7 +141,8 @@ impl World {
         }
     }
 
-    /// With the defect, a lead that reaches a hub again gives up what that hub does not list.
+    /// Plants `ReconnectDropsUnlisted`: a lead that reconnects to a hub gives up the mandates of applications
+    /// that the hub does not list.
     pub(crate) fn drop_unlisted(&mut self, at: usize, hub: usize) -> Result<(), Violation> {
         if self.planted != Some(Planted::ReconnectDropsUnlisted) || self.machines[hub].node.is_some() {
             return Ok(());
@@ -166,7 +169,7 @@ impl World {
         Ok(())
     }
 
-    /// With the defect, a brake that engages is released at once.
+    /// Plants `BrakeIsOff`: releases a brake as soon as it engages.
     pub(crate) fn take_the_brake_off(&mut self, at: usize) {
         if self.planted == Some(Planted::BrakeIsOff) {
             let life = self.machines[at].life;
@@ -181,7 +184,7 @@ impl World {
             return Ok(());
         };
         let mut out = Vec::new();
-        // One that is not in office any more has no brake.
+        // An elector that no longer leads has no brake, so the error is ignored.
         let _ = elector.command(now, &mut out, codeco_placement::lead::Lead::release_brake);
         self.carry_elector(at, out, false)?;
         self.feed_elector(at, ElectorInput::Tick)
@@ -189,8 +192,8 @@ impl World {
 }
 
 impl Knowledge {
-    /// With the defect, maps are merged by their versions alone: a whole one whose version is higher replaces what is known,
-    /// of whatever life it is, and any other one passes for one of the life that is known.
+    /// Plants `MergeIgnoresTheIncarnation`. A full map with a higher version replaces the known one, whatever
+    /// its life. Any other delta is treated as belonging to the known life.
     pub(crate) fn confuse_lives(&mut self, sealed: &mut SealedDelta) {
         let owner = sealed.owner.id;
         let Some(known) = self.mark(owner).filter(|known| known.incarnation != sealed.delta.incarnation)

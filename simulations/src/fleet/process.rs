@@ -1,4 +1,4 @@
-//! A running agent or hub: its cores, its connections, and what it knows.
+//! A running agent or hub: its cores, its connections and its gossip state.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,17 +35,17 @@ pub(crate) struct Link {
     pub(crate) identity: Identity,
     pub(crate) talk: Talk,
     pub(crate) talks: Alarm,
-    /// From when on control messages pass.
+    /// The time from which control messages can be sent.
     pub(crate) session_at: u64,
     pub(crate) round_trip: Micros,
-    /// When the last word arrives there: a stream keeps its order.
+    /// Arrival time of the last message sent. Later messages arrive after it, because a stream is ordered.
     pub(crate) last_arrival: u64,
-    /// Until when what has met a cut is not sent again, and how long that was.
+    /// The time until which data that hit a cut is not resent, and the current resend delay.
     pub(crate) blocked_until: u64,
     pub(crate) resend: u64,
 }
 
-/// Somebody to dial who could not be reached.
+/// Dial state and back-off for a peer that is not connected.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Patience {
     pub(crate) failures: u32,
@@ -53,36 +53,36 @@ pub(crate) struct Patience {
     pub(crate) dialling: bool,
 }
 
-/// What a process knows of others, and says of itself.
+/// The gossip state of a process: its own facts and its views of other members.
 #[derive(Debug)]
 pub(crate) struct Knowledge {
     pub(crate) own: Identity,
     state: RefCell<OwnState>,
     pub(crate) views: Views,
-    /// Members it knows facts of.
+    /// Number of members whose facts are known.
     pub(crate) size: usize,
     asking: Asking,
-    /// How far others are told of the own facts.
+    /// The version up to which the process's own facts are released to peers.
     told: u64,
-    /// Of maps of the own cluster.
+    /// Changes to the state maps of members of the same cluster.
     pub(crate) relayed: Changes,
-    /// Of where members can be dialled, and who should know.
+    /// Changes to members' addresses, and to the set of peers that should learn them.
     pub(crate) roster: Roster,
-    /// Grows with whatever is known of others.
+    /// A counter that grows whenever the knowledge of other members changes.
     pub(crate) known: u64,
     hurried: Pacing,
     paced: Pacing,
-    /// When what is written is told.
+    /// The time of the next flush of published facts.
     pub(crate) tell_at: Option<u64>,
-    /// Where this member is in the network.
+    /// This member's network coordinate.
     pub(crate) point: Option<Coordinate>,
-    /// Leads of other clusters, as others say.
+    /// Leads of other clusters, according to hints from peers.
     pub(crate) foreign: BTreeMap<ClusterName, Vec<MemberId>>,
 }
 
-/// Members remembered of each other cluster.
+/// Maximum members remembered for each other cluster.
 const FOREIGN_MAX: usize = 4;
-/// Hints to one peer at most.
+/// Maximum hints sent to one peer.
 const HINTS_MAX: usize = 512;
 
 fn address(at: usize) -> SocketAddr {
@@ -92,7 +92,7 @@ fn address(at: usize) -> SocketAddr {
 
 impl Knowledge {
     pub(crate) fn new(own: Identity, incarnation: u64) -> Self {
-        // Whose facts they are is not what is tried here: who could forge them is.
+        // A dummy signature: authenticity of facts is not tested here.
         let sign = Arc::new(|_: &[u8]| Some(vec![1]));
         let signer = Signer { domain: "simulated".into(), owner: own.clone(), sign };
         Self {
@@ -113,7 +113,7 @@ impl Knowledge {
         }
     }
 
-    /// Changes the own facts. Others hear of it at the pace of a cluster of this size.
+    /// Changes the process's own facts. They are flushed at a rate that depends on the cluster's size.
     pub(crate) fn publish(&mut self, now: BootTime, change: impl FnOnce(&mut OwnState)) -> bool {
         let state = self.state.get_mut();
         let before = state.version();
@@ -131,14 +131,14 @@ impl Knowledge {
         })
     }
 
-    /// Has others hear at once.
+    /// Releases all published facts to peers now. Returns `true` if any were pending.
     pub(crate) fn tell_now(&mut self) -> bool {
         let version = self.state.get_mut().version();
         self.tell_at = None;
         std::mem::replace(&mut self.told, version) < version
     }
 
-    /// The same, if it does not come all the time.
+    /// Flushes now, unless urgent flushes have been too frequent.
     pub(crate) fn tell_soon(&mut self, now: BootTime) -> bool {
         self.hurried.may_hurry(now, self.size) && self.tell_now()
     }
@@ -155,7 +155,7 @@ impl Knowledge {
         self.state.borrow().mark()
     }
 
-    /// Takes facts of `owner`, told by itself or passed on.
+    /// Applies a delta of a member's facts, received directly or relayed.
     pub(crate) fn learn(
         &mut self,
         now: BootTime,
@@ -192,7 +192,7 @@ impl Knowledge {
         Ok(())
     }
 
-    /// Hears of facts that another member passes on: what to say to that.
+    /// Applies a relayed delta and returns the reply to it.
     pub(crate) fn hear_relayed(&mut self, now: BootTime, sealed: SealedDelta) -> Outgoing {
         let owner = sealed.owner.id;
         let theirs = Mark { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
@@ -205,7 +205,7 @@ impl Knowledge {
         }
     }
 
-    /// Takes hints about members of other clusters.
+    /// Stores hints about members of other clusters.
     pub(crate) fn take_foreign(&mut self, hints: &[Hint]) {
         for hint in hints {
             let Some(cluster) = hint.identity.cluster() else { continue };
@@ -264,7 +264,7 @@ impl Known for Knowledge {
     }
 
     fn roster(&self) -> u64 {
-        // At first there is something to tell, too.
+        // Offset by one, so that a new connection has hints to send too.
         self.roster.last() + 1
     }
 
@@ -317,7 +317,7 @@ impl Knowledge {
     }
 }
 
-/// A process. Its cores may be down for a moment each, while they are started again.
+/// A process. Each of its cores may be down briefly while it restarts.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) ring: Ring,
@@ -328,11 +328,12 @@ pub(crate) struct Process {
     pub(crate) links: BTreeMap<usize, Link>,
     pub(crate) dials: BTreeMap<usize, Patience>,
     pub(crate) ticks: Ticks,
-    /// The lead it follows, the highest term it has heard of, and who votes by its word.
+    /// The lead that the process follows, the highest term it knows, and the term and version of the last
+    /// electorate it learned.
     pub(crate) lead: Option<MemberId>,
     pub(crate) term: Option<Term>,
     pub(crate) electorate: Option<(Term, u64)>,
-    /// How much was known when it last looked.
+    /// The value of `change_count` at the last reconciliation.
     pub(crate) looked: u64,
     pub(crate) fact: MemberFact,
     pub(crate) gist: Option<(BootTime, Gist)>,
@@ -340,13 +341,13 @@ pub(crate) struct Process {
     pub(crate) copies: CopiesTold,
     pub(crate) cut_off: bool,
     pub(crate) syncing: Syncing,
-    /// The office it was in when its elector last had all on disk.
+    /// The term in which the process led when its elector's records were last synced.
     pub(crate) held_office: Option<Term>,
-    /// What it measures of the network, where the scenario wants that.
+    /// The network monitor, if the scenario enables measurement.
     pub(crate) eye: Option<Eye>,
 }
 
-/// When each part is to be called next, in true time.
+/// The next scheduled tick of each part of a process, in true time.
 #[derive(Debug, Default)]
 pub(crate) struct Ticks {
     pub(crate) ledger: Option<u64>,
@@ -396,7 +397,7 @@ impl Process {
         }
     }
 
-    /// Whether this process is in office, as its elector says.
+    /// Returns the term in which this process leads, according to its elector.
     pub(crate) fn office(&self) -> Option<Term> {
         if self.syncing.elector.is_on() {
             return self.held_office;
@@ -404,13 +405,13 @@ impl Process {
         self.elector.as_ref()?.in_office().map(codeco_placement::lead::Lead::term)
     }
 
-    /// Whether it speaks for applications, or keeps copies of some.
+    /// Returns `true` if the process is the home of an application or keeps a backup of one.
     pub(crate) fn is_home(&self) -> bool {
         self.home.as_ref().is_some_and(|home| home.apps().next().is_some() || home.copies().next().is_some())
     }
 }
 
-/// How a process reaches others, at one moment.
+/// A process's connectivity to other members at one point in time.
 pub(crate) struct Reaching<'a> {
     pub(crate) links: &'a BTreeMap<usize, Link>,
     pub(crate) ring: &'a Ring,

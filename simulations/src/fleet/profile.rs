@@ -1,23 +1,23 @@
-//! Where the time of a run goes: what each kind of event takes of the processor, measured of some.
+//! A sampling profiler for the CPU time that each kind of event takes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::world::Event;
 
-/// One event in so many is measured.
+/// One event in this many is timed.
 const MEASURED_EVERY: u64 = 16;
 
-/// What the events of one kind take.
+/// The cost of one kind of event.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Share {
-    /// How many there were.
+    /// Number of events.
     pub events: u64,
-    /// What they took together, in seconds, as estimated from those that were measured.
+    /// Total time in seconds, estimated from the timed events.
     pub seconds: f64,
 }
 
-/// See the module.
+/// Counts events by kind and times a sample of them.
 #[derive(Debug, Default)]
 pub(crate) struct Profiler {
     on: bool,
@@ -30,7 +30,7 @@ impl Profiler {
         self.on = true;
     }
 
-    /// An event is about to be handled: when, if it is measured.
+    /// Counts an event before it is handled. Returns its kind and start time if it is to be timed.
     pub(crate) fn before(&mut self, event: &Event) -> Option<(&'static str, Instant)> {
         if !self.on {
             return None;
@@ -48,7 +48,7 @@ impl Profiler {
         known.2 += begun.elapsed();
     }
 
-    /// What each kind took, the dearest first.
+    /// Returns the cost of each kind, most expensive first.
     #[allow(clippy::cast_precision_loss)]
     pub(crate) fn shares(&self) -> Vec<(&'static str, Share)> {
         let share = |(kind, (events, measured, took)): (&&'static str, &(u64, u64, Duration))| {

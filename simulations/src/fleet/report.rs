@@ -1,4 +1,4 @@
-//! One run as a page that needs nothing else: plots over time, what happened when, and what it came to.
+//! Renders a run as a self-contained HTML page: plots over time, a timeline and the results.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use super::run::Outcome;
 use super::scenario::Scenario;
 use super::series::Sample;
 
-/// Width and height of a plot, and the room for its axis.
+/// Width and height of a plot, and the margin for its axis.
 const SIZE: (f64, f64, f64) = (920.0, 150.0, 60.0);
 
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:1000px;margin:2em auto;padding:0 1em;color:#222}\
@@ -16,10 +16,10 @@ text-align:left;vertical-align:top}td.n{text-align:right;font-variant-numeric:ta
 .fault{stroke:#c33;stroke-opacity:.35}.a{stroke:#06c}.b{stroke:#e80}path{fill:none;stroke-width:1.5}\
 text{font-size:12px;fill:#555}.key-a{color:#06c}.key-b{color:#e80}";
 
-/// A line of a plot: its name, and the value in each sample.
+/// A line of a plot: its name, and a function that reads its value from a sample.
 type Line<'a> = (&'a str, fn(&Sample) -> f64);
 
-/// The page.
+/// Returns the HTML page for a run.
 #[must_use]
 pub fn report(name: &str, seed: u64, scenario: &Scenario, outcome: &Outcome) -> String {
     let mut page = String::new();

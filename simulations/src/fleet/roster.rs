@@ -1,10 +1,11 @@
-//! Members of whom a process has heard, by when it last changed where they can be dialled, or who should know of them.
+//! The members that a process knows of, ordered by the last change to their address or to the peers that
+//! should learn it.
 
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 
-/// See the module.
+/// A log of changes to members, which keeps the latest change of each.
 #[derive(Debug, Default)]
 pub(crate) struct Roster {
     last: u64,
@@ -13,7 +14,7 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    /// Something about a member has changed.
+    /// Records a change to a member.
     pub(crate) fn note(&mut self, member: &Identity) {
         self.last += 1;
         let before = self.of.insert(member.id, self.last);
@@ -27,17 +28,17 @@ impl Roster {
         }
     }
 
-    /// The number of the last change.
+    /// Returns the number of the last change.
     pub(crate) fn last(&self) -> u64 {
         self.last
     }
 
-    /// Whether something about a member has changed after the change `since`.
+    /// Returns `true` if the member changed after the change numbered `since`.
     pub(crate) fn has_since(&self, since: u64, member: MemberId) -> bool {
         self.of.get(&member).is_some_and(|number| *number > since)
     }
 
-    /// Members of a cluster of whom that is so.
+    /// Returns the members of a cluster that changed after the change numbered `since`.
     pub(crate) fn since(&self, since: u64, cluster: &ClusterName) -> impl Iterator<Item = MemberId> {
         let members = self.by_cluster.get(cluster).into_iter();
         members.flat_map(move |members| members.range(since.saturating_add(1)..)).map(|(_, member)| *member)

@@ -1,4 +1,4 @@
-//! One run from begin to end: a scenario and a seed.
+//! One complete run of a scenario with a seed.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -12,59 +12,60 @@ use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::fold;
 
-/// Time between looks once faults have stopped: so long for each machine, and at least.
+/// Interval between convergence checks after faults end: the time per machine, and the minimum.
 const LOOK_COST: u64 = 100;
 const LOOK_LEAST: u64 = 100_000;
 
-/// How a run is played.
+/// Options of a run.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Playing {
-    /// Prints every event.
+    /// True to print every event.
     pub trace: bool,
-    /// Time between samples, in seconds; 0 takes none.
+    /// Time between samples, in seconds; 0 disables sampling.
     pub sample_s: f64,
-    /// A defect planted on purpose.
+    /// A deliberately planted defect.
     pub planted: Option<Planted>,
 }
 
-/// How a run without violation went.
+/// The result of a run without violations.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outcome {
-    /// Of the event log and of all disks.
+    /// Digest of the event log and of all disks.
     pub digest: u64,
-    /// What happened.
+    /// Event counters.
     pub counts: Counts,
-    /// Virtual time from the end of faults until it was so, and stayed so, in seconds.
+    /// Virtual time from the end of faults until lasting convergence, in seconds.
     pub settled: Settled<f64>,
-    /// Virtual time played, in seconds.
+    /// Simulated time, in seconds.
     pub played_s: f64,
     /// Most copies moved by one cluster within a second.
     pub moves_most: u64,
     /// Bytes and messages sent, by kind.
     pub traffic: Vec<(&'static str, u64, u64)>,
-    /// What the use case is judged by.
+    /// The values of the scenario's KPIs.
     pub kpis: Vec<Figure>,
     /// The fleet over time.
     pub samples: Vec<Sample>,
-    /// What happened, by seconds.
+    /// The acts of the run, each with its time in seconds.
     pub timeline: Vec<(f64, String)>,
 }
 
-/// How a run failed.
+/// A failed run.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("seed {seed}: {violation}\nlast events:\n{}", .tail.join("\n"))]
 pub struct Failure {
-    /// Which run.
+    /// The run's seed.
     pub seed: u64,
-    /// What was broken.
+    /// The violated invariant.
     pub violation: Violation,
-    /// At which virtual time, in seconds.
+    /// Virtual time of the violation, in seconds.
     pub at_s: f64,
     /// The last lines of the event log.
     pub tail: Vec<String>,
 }
 
-/// All that is going to happen in a run: what the scenario says, and what its rates draw by lot.
+/// Returns all acts of a run and the end of its fault phase: the scenario's explicit acts, plus random ones
+/// drawn at its rates.
 #[must_use]
 pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<At>, f64) {
     let mut rng = fastrand::Rng::with_seed(seed ^ 0x5eed_0fac);
@@ -111,16 +112,16 @@ pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<At>, f64) {
     (acts, end.max(last + 0.1))
 }
 
-/// Plays `scenario` with `seed`.
+/// Runs `scenario` with `seed`.
 ///
 /// # Errors
-/// [`Failure`] with the promise that was broken and the last events.
+/// [`Failure`] with the violated invariant and the last events.
 pub fn run(scenario: &Scenario, seed: u64, playing: Playing) -> Result<Outcome, Box<Failure>> {
     let (acts, end_s) = plan(scenario, seed);
     run_plan(scenario, seed, &acts, end_s, playing)
 }
 
-/// Plays a plan, whatever the scenario's own rates say.
+/// Runs the given acts, ignoring the scenario's own rates.
 ///
 /// # Errors
 /// As [`run`].
@@ -155,18 +156,18 @@ pub fn run_plan(
     Err(Box::new(Failure { seed, violation, at_s: seconds(world.now), tail: world.log.into_tail() }))
 }
 
-/// What has to be as it should be when faults have ended.
+/// One value for each kind of convergence that is required after faults end.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Settled<T> {
-    /// All members see each other as they are.
+    /// All members see each other's true liveness.
     pub members: T,
-    /// Every replica runs as and where it was decided, and whoever decides knows.
+    /// Every replica runs as and where it was decided, and its lead and home know that.
     pub workloads: T,
-    /// All of that, and everybody knows the last thing that everybody else has told.
+    /// Both of the above, and every member has the latest facts of the others.
     pub all: T,
 }
 
-/// Returns also what the run is judged by.
+/// Runs the acts until the fleet converges. Returns the convergence times and the KPI values.
 fn play(world: &mut World, acts: &[At], end_s: f64) -> Result<(Settled<f64>, Vec<Figure>), Violation> {
     begin(world, acts, end_s);
     let ends = micros(end_s);
@@ -223,7 +224,7 @@ pub(super) fn begin(world: &mut World, acts: &[At], end_s: f64) {
     world.net.loss = world.net.loss.max(most(&mut world.rng, faults.loss_per_million));
     world.net.repeat = most(&mut world.rng, faults.repeat_per_million);
     world.net.hold_up = most(&mut world.rng, faults.hold_up_per_million);
-    // Users come when there is somebody to take what they bring.
+    // Delay the first applications until homes are up to accept them.
     let first = micros(faults.begin_s) / 2;
     for _ in 0..world.scenario.users.apps {
         let lot = world.rng.u64(..);

@@ -1,10 +1,10 @@
-//! What is played: a fleet, what its users do, and what goes wrong. Read from TOML.
+//! A scenario: a fleet, its users' requests and its faults. Read from TOML.
 //!
-//! | file | what |
+//! | file | purpose |
 //! |---|---|
-//! | `declared` | what the agents of a cluster declare, and where it is |
+//! | `declared` | the options and location of each cluster's agents |
 //! | `apps` | applications from manifests, and users that move |
-//! | `kpi` | what a use case is judged by |
+//! | `kpi` | the KPIs of a use case |
 
 mod apps;
 mod declared;
@@ -23,42 +23,42 @@ pub(crate) use declared::Declared;
 pub use kpi::{KpiShape, Measure};
 use serde::{Deserialize, Serialize};
 
-/// A scenario. Every field has a default, so that a file says only what matters to it.
+/// A scenario. Every field has a default, so a file needs to set only the relevant ones.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scenario {
-    /// What it is for, in a sentence.
+    /// The scenario's purpose, in one sentence.
     pub about: String,
     /// The machines.
     pub fleet: FleetShape,
     /// The network.
     pub network: NetShape,
-    /// What the agents of each cluster declare, in the order of the clusters; after the last it begins anew. Where there are
-    /// none, nodes have some label and a link by lot.
+    /// The options of each cluster's agents, in cluster order, repeating after the last entry. If empty,
+    /// nodes get a random label and link.
     pub clusters: Vec<ClusterShape>,
     /// Applications from manifests.
     pub apps: Vec<AppShape>,
-    /// What is measured over the run, and must be within its bounds at the end.
+    /// KPIs that are measured over the run and must be within their bounds at the end.
     pub kpis: Vec<KpiShape>,
-    /// What users do.
+    /// Random user requests.
     pub users: UserShape,
-    /// What goes wrong, drawn by lot.
+    /// Random faults.
     pub faults: FaultShape,
-    /// What happens at certain times, besides what is drawn.
+    /// Acts at fixed times, in addition to the random ones.
     pub acts: Vec<At>,
-    /// Whether nothing happens but those.
+    /// True if only the listed `acts` happen.
     pub acts_only: bool,
-    /// What must be so at the end.
+    /// Conditions that must hold at the end.
     pub ends: EndShape,
 }
 
-/// How members of a cluster observe each other.
+/// The gossip profile of a cluster's members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Profile {
-    /// Fast detection.
+    /// Fast failure detection.
     Lan,
-    /// Few bytes.
+    /// Low traffic.
     Metered,
 }
 
@@ -66,19 +66,19 @@ pub enum Profile {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FleetShape {
-    /// Hubs.
+    /// Number of hubs.
     pub hubs: usize,
-    /// Clusters.
+    /// Number of clusters.
     pub clusters: usize,
-    /// Nodes of each.
+    /// Nodes per cluster.
     pub nodes: usize,
-    /// Processor of a node in thousandths of a core: least and most.
+    /// CPU of a node in millicores: minimum and maximum.
     pub cpu: (u64, u64),
-    /// How members observe each other.
+    /// The gossip profile.
     pub profile: Profile,
     /// Power of a node in watts: idle, and at full load.
     pub power_w: (u64, u64),
-    /// Of copies that lost nodes leave behind, a lead places at most so many anew in any second.
+    /// The most copies of lost nodes that a lead may replace in any second.
     pub moves_per_second: u64,
 }
 
@@ -100,20 +100,22 @@ impl Default for FleetShape {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetShape {
-    /// One way within a cluster, and on top of the way between clusters, in microseconds: least and most.
+    /// One-way delay within a cluster, also added to the delay between clusters, in microseconds: minimum and
+    /// maximum.
     pub delay_us: (u64, u64),
-    /// Clusters lie at random within a square with sides of so many kilometres, where there is no topology.
+    /// Without a topology, clusters are placed at random in a square with this side length in kilometres.
     pub span_km: f64,
-    /// File of a topology (GraphML with `Latitude` and `Longitude`), beside the scenario or among those that come with the
-    /// program: clusters and hubs are at its nodes, and what goes from one to another takes the shortest way along its edges.
+    /// A topology file (GraphML with `Latitude` and `Longitude`), next to the scenario or built in. Clusters
+    /// and hubs are located at its nodes, and traffic takes the shortest path along its edges.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topology: Option<String>,
-    /// What is in it; read from the file if not given.
+    /// The topology itself. Read from the file if not given.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub map: Option<Topology>,
-    /// Whether members measure the network and tell of it, as in production, so that channels are placed by their delay.
+    /// True if members measure the network and publish the results, as in production, so that placement
+    /// considers channel delay.
     pub measured: bool,
-    /// Packets lost at any time, of a million.
+    /// Base packet loss, per million.
     pub loss_per_million: u32,
 }
 
@@ -130,39 +132,40 @@ impl Default for NetShape {
     }
 }
 
-/// Light in glass, and ways that are not straight: microseconds for a kilometre.
+/// Microseconds per kilometre: light in fibre, with a factor for indirect routes.
 const US_PER_KM: f64 = 5.0 * 1.5;
 
 impl NetShape {
-    /// One way between two places in kilometres, in microseconds.
+    /// Returns the one-way delay in microseconds between two points given in kilometres.
     pub(crate) fn delay_between(&self, a: (f64, f64), b: (f64, f64)) -> f64 {
         (a.0 - b.0).hypot(a.1 - b.1) * US_PER_KM
     }
 }
 
-/// What users do.
+/// The applications and requests that users generate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct UserShape {
-    /// Applications given to the fleet at its start.
+    /// Number of applications applied at the start.
     pub apps: usize,
-    /// Copies of each service: least and most.
+    /// Replicas per service: minimum and maximum.
     pub replicas: (u32, u32),
-    /// Processor of a copy, in thousandths of a core: least and most.
+    /// CPU of a copy in millicores: minimum and maximum.
     pub cpu: (u64, u64),
-    /// Of a hundred services, so many are fenced.
+    /// Percentage of services with the `fence` policy.
     pub fenced_percent: u32,
-    /// Of a hundred services, so many may start elsewhere when their cluster is silent for `lost_after_s`.
+    /// Percentage of services that may start elsewhere when their cluster is silent for `lost_after_s`.
     pub lost_after_percent: u32,
-    /// See there.
+    /// The `lostAfter` of those services, in seconds.
     pub lost_after_s: u64,
-    /// Of a hundred applications, so many are given to agents instead of hubs.
+    /// Percentage of applications whose home is an agent instead of a hub.
     pub at_agents_percent: u32,
-    /// Of a hundred applications without fenced services, so many are adopted when their home is silent for this long.
+    /// Percentage of applications without `fence` services that are adopted when their home is silent for
+    /// `adopt_after_s`.
     pub adopt_percent: u32,
-    /// See there.
+    /// Seconds of silence after which those applications are adopted.
     pub adopt_after_s: u64,
-    /// Requests in a minute while faults last: new applications, changes, deletions, drains.
+    /// Requests per minute during the fault phase: new applications, changes, deletions and drains.
     pub requests_per_minute: f64,
 }
 
@@ -183,25 +186,25 @@ impl Default for UserShape {
     }
 }
 
-/// What goes wrong by lot. Rates are means, in a minute, over the whole fleet.
+/// Random faults. Rates are means per minute over the whole fleet.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FaultShape {
-    /// Time without faults at the start.
+    /// Seconds without faults at the start.
     pub begin_s: f64,
-    /// Time with faults: least and most.
+    /// Duration of the fault phase in seconds: minimum and maximum.
     pub last_s: (f64, f64),
-    /// Faults in a minute.
+    /// Faults per minute.
     pub per_minute: f64,
     /// Weight of each kind.
     pub mix: Vec<(FaultKind, u32)>,
-    /// Steps of a core amid whose outputs its process dies, of a million.
+    /// Steps of a core, per million, in which the process crashes partway through the outputs.
     pub crash_amid_per_million: u32,
-    /// Packets lost while faults last, at most, of a million.
+    /// Maximum packet loss during the fault phase, per million.
     pub loss_per_million: u32,
-    /// Messages repeated while faults last, at most, of a million.
+    /// Maximum rate of repeated messages during the fault phase, per million.
     pub repeat_per_million: u32,
-    /// Messages held up for seconds while faults last, at most, of a million.
+    /// Maximum rate of messages delayed by seconds during the fault phase, per million.
     pub hold_up_per_million: u32,
 }
 
@@ -230,10 +233,10 @@ macro_rules! fault_kinds {
         }
 
         impl FaultKind {
-            /// All of them.
+            /// All kinds.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// What happens, in words.
+            /// Returns a description of the fault.
             #[must_use]
             pub fn words(self) -> &'static str {
                 match self {
@@ -249,7 +252,7 @@ fault_kinds! {
     Crash,
     /// The lead of a cluster is killed and comes back.
     CrashLead,
-    /// One core of a process fails and is started again from its journal.
+    /// One core of a process fails and is restarted from its journal.
     CorePanic,
     /// A machine goes down with all that runs on it, and comes back.
     Reboot,
@@ -257,49 +260,49 @@ fault_kinds! {
     DiskLoss,
     /// Writing to a disk fails for a while.
     DiskFull,
-    /// A disk takes its time to sync for a while.
+    /// A disk syncs slowly for a while.
     DiskSlow,
-    /// A process dies amid its next write, and the last batch of its journal is torn.
+    /// A process dies during its next write, and the last batch of its journal is torn.
     TornWrite,
     /// A process is paused: it does nothing for a while, then everything at once.
     Pause,
-    /// A machine has too little time for a while.
+    /// A machine is overloaded for a while.
     Overload,
-    /// Nothing gets from one machine to another.
+    /// The link from one machine to another is cut in one direction.
     CutOneWay,
-    /// Two machines do not reach each other.
+    /// The link between two machines is cut in both directions.
     CutBothWays,
-    /// A machine reaches nobody.
+    /// A machine is cut off from all others.
     Isolate,
-    /// A cluster reaches nobody outside of it.
+    /// A cluster is cut off from the rest of the fleet.
     CutCluster,
-    /// The fleet falls into two parts.
+    /// The fleet is partitioned in two.
     Partition,
     /// A cluster's connection to the rest comes and goes.
     Flap,
-    /// What a cluster's nodes are sent for a while comes once more, in its order, seconds later.
+    /// For a while, messages to a cluster's nodes are delivered again seconds later, in order.
     Echo,
     /// Many packets are lost for a while.
     Loss,
     /// A hub is killed and comes back later.
     HubCrash,
-    /// All agents of a cluster are started anew, one after the other.
+    /// All agents of a cluster are restarted, one after the other.
     RollingRestart,
-    /// Many machines of the fleet fail in one moment.
+    /// Many machines of the fleet fail at once.
     MassFailure,
-    /// Others use more of a node, or less.
+    /// Foreign pods use more or less of a node.
     ForeignUse,
-    /// A node says that it has more than it has.
+    /// A node reports more capacity than it has.
     Liar,
 }
 
-/// What happens at a certain time.
+/// An act at a fixed time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct At {
-    /// When, in seconds.
+    /// The time, in seconds.
     pub at_s: f64,
-    /// What.
+    /// The act.
     pub act: Act,
 }
 
@@ -329,90 +332,90 @@ impl std::fmt::Display for Act {
     }
 }
 
-/// Something that happens.
+/// A fault, user request or operator command.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Act {
-    /// A fault of a kind, somewhere: where and for how long follows from `lot`.
+    /// A fault whose target and duration are drawn from the seed `lot`.
     Fault {
-        /// Which kind.
+        /// The kind of fault.
         kind: FaultKind,
-        /// Decides where, and for how long.
+        /// Seed for the target and the duration.
         lot: u64,
     },
-    /// A user asks for something that follows from `lot`.
+    /// A random user request.
     User {
-        /// Decides what.
+        /// Seed for the request.
         lot: u64,
     },
-    /// A user brings a new application.
+    /// A user applies a new random application.
     NewApp {
-        /// Decides which.
+        /// Seed for the application.
         lot: u64,
     },
-    /// A user applies a manifest, as it is for where he is.
+    /// A user applies a manifest with the selectors of the current stop.
     Apply {
-        /// Number of the application in the scenario, from 0.
+        /// Index of the application in the scenario, from 0.
         app: usize,
-        /// Which copy of it.
+        /// Index of the application's instance.
         copy: usize,
     },
-    /// The user of an application has moved.
+    /// The user of an application moves to another stop.
     Move {
-        /// Number of the application in the scenario, from 0.
+        /// Index of the application in the scenario, from 0.
         app: usize,
-        /// Which copy of it.
+        /// Index of the application's instance.
         copy: usize,
-        /// Where he is now, from 0.
+        /// Index of the new stop, from 0.
         stop: usize,
     },
-    /// These clusters, by number, reach nobody outside of them for so long.
+    /// Some clusters are cut off from the rest of the fleet for a while.
     CutClusters {
-        /// Which.
+        /// Indices of the clusters.
         clusters: Vec<usize>,
-        /// Seconds.
+        /// Duration in seconds.
         for_s: f64,
     },
-    /// So many per cent of the nodes fail at once, and come back after so long.
+    /// A share of the nodes fails at once, and may come back later.
     FailNodes {
         /// Per cent of all nodes.
         percent: f64,
-        /// Seconds; those that never come back are left out.
+        /// Downtime in seconds. If omitted, the nodes never come back.
         for_s: Option<f64>,
-        /// Decides which.
+        /// Seed for the choice of nodes.
         lot: u64,
     },
-    /// The process of a machine is killed, and comes back after so long.
+    /// The process of a machine is killed and restarts later.
     Crash {
-        /// Which machine: hubs first, then the nodes cluster by cluster.
+        /// Index of the machine: hubs first, then the nodes cluster by cluster.
         machine: usize,
-        /// Seconds.
+        /// Downtime in seconds.
         for_s: f64,
     },
-    /// A hub loses all that it had, and starts anew.
+    /// A hub loses all its data and restarts.
     EmptyHub {
-        /// Which.
+        /// Index of the hub.
         hub: usize,
     },
-    /// An operator says that nothing runs any more in a cluster.
+    /// An operator declares a cluster lost.
     ClusterLost {
-        /// Which cluster.
+        /// Index of the cluster.
         cluster: usize,
     },
 }
 
-/// What must be so at the end.
+/// Conditions that must hold at the end of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EndShape {
     /// Time within which everything must have converged once faults have stopped.
     pub within_s: f64,
-    /// How long it is looked at after that without a change.
+    /// Seconds for which the fleet must then stay converged.
     pub rest_s: f64,
-    /// What must have happened at least once in all runs together, by the names of [`Counts`]: of what never happens
-    /// nothing is shown. Faults that are drawn must all have happened, too.
+    /// Events that must occur at least once over all runs, by their names in [`Counts`], because runs prove
+    /// nothing about an event that never occurs. Every kind of fault in the mix must occur too.
     pub happens: Vec<String>,
-    /// What may not happen in any run, by the names of [`Counts`].
+    /// Events that must not occur in any run, by their names in [`Counts`].
     pub never: Vec<String>,
 }
 
@@ -422,40 +425,40 @@ impl Default for EndShape {
     }
 }
 
-/// Why a scenario cannot be played.
+/// An error in loading a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
-    /// The file.
+    /// The file cannot be read.
     #[error("scenario {path}: {source}; name a file, or one of those that `codeco simulate --list` names")]
     Read {
-        /// Which.
+        /// The file's path.
         path: String,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// What is in it.
+    /// The scenario's content is invalid.
     #[error("scenario {name}: {detail}")]
     Parse {
-        /// Which.
+        /// The scenario's name.
         name: String,
-        /// Field, and what was expected.
+        /// The invalid field and the expected value.
         detail: String,
     },
 }
 
-/// Most machines of a scenario.
+/// Maximum number of machines in a scenario.
 const MACHINES_MAX: usize = 20_000;
 
 impl Scenario {
-    /// Reads a scenario.
+    /// Parses a scenario.
     ///
     /// # Errors
-    /// [`ScenarioError::Parse`] with the line, the field, and what was expected.
+    /// [`ScenarioError::Parse`] with the line, the field and the expected value.
     pub fn parse(name: &str, text: &str) -> Result<Self, ScenarioError> {
         Self::parse_in(None, name, text)
     }
 
-    /// The same; files that it names are looked for in `folder` first.
+    /// Parses a scenario. Files that it refers to are searched in `folder` first.
     fn parse_in(folder: Option<&Path>, name: &str, text: &str) -> Result<Self, ScenarioError> {
         let error = |detail: String| ScenarioError::Parse { name: name.to_owned(), detail };
         let mut scenario: Self = toml::from_str(text).map_err(|e| error(e.to_string().trim().to_owned()))?;
@@ -464,10 +467,10 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// As it is read back.
+    /// Serialises the scenario as TOML that parses back to it.
     ///
     /// # Errors
-    /// What cannot be written.
+    /// Fails if a value cannot be represented in TOML.
     pub fn to_toml(&self) -> Result<String, String> {
         toml::to_string(self).map_err(|error| error.to_string())
     }
@@ -511,7 +514,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// What a node declares; `None` where the scenario says nothing about clusters. Both numbers begin with 0.
+    /// Returns a node's declared options; `None` if the scenario describes no clusters. Both indices start at
+    /// 0.
     pub(crate) fn declared(&self, cluster: usize, node: usize) -> Option<Declared> {
         self.shape_of(cluster)?.of_node(cluster + 1, node + 1).ok()
     }

@@ -1,4 +1,4 @@
-//! How a run went, over its time: what plots are made of.
+//! Time series of a run, for plots.
 
 use codeco_membership::Liveness;
 use serde::Serialize;
@@ -13,21 +13,22 @@ pub struct Sample {
     pub at_s: f64,
     /// Machines that are up.
     pub up: u64,
-    /// Of all pairs of members of a cluster that are up, the share in which the first sees the second as alive.
+    /// Among all pairs of running members of a cluster, the share in which the first sees the second as
+    /// alive.
     pub seen: f64,
-    /// Copies wanted.
+    /// Desired replicas.
     pub wanted: u64,
-    /// Copies that serve.
+    /// Ready copies.
     pub ready: u64,
     /// Copies moved to another node so far.
     pub moves: u64,
-    /// Orders refused, and reservations run out, so far.
+    /// Control messages refused or undeliverable so far.
     pub refusals: u64,
-    /// Bytes sent by a member in a second, since the last sample.
+    /// Bytes sent per member and second, since the last sample.
     pub bytes: f64,
-    /// Messages sent by a member in a second, since the last sample.
+    /// Messages sent per member and second, since the last sample.
     pub messages: f64,
-    /// Power of all nodes that are up, in watts, as what they promise would have it.
+    /// Power of all running nodes in watts, estimated from their promised CPU.
     pub power_w: f64,
 }
 
@@ -36,7 +37,7 @@ pub struct Sample {
 pub(crate) struct Series {
     pub(crate) every: u64,
     pub(crate) samples: Vec<Sample>,
-    /// What happened: seconds, and in words.
+    /// The acts so far: time in seconds, and description.
     pub(crate) timeline: Vec<(f64, String)>,
     last: (u64, u64),
 }
@@ -46,7 +47,7 @@ pub(crate) fn seconds(micros: u64) -> f64 {
     micros as f64 / 1e6
 }
 
-/// Members whose sight is looked at for a sample, at most.
+/// Maximum number of members whose views are inspected for a sample.
 const OBSERVERS: usize = 200;
 
 impl World {

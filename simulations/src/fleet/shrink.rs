@@ -1,21 +1,22 @@
-//! Of a run that fails, a smaller one that fails in the same way: fewer faults and requests, fewer machines, less of all
-//! that the network does (delta debugging: Zeller and Hildebrandt, IEEE Transactions on Software Engineering 28(2), 2002).
+//! Shrinks a failing run to a smaller one that fails in the same way, with fewer faults, requests, machines
+//! and network anomalies (delta debugging: Zeller and Hildebrandt, IEEE Transactions on Software Engineering
+//! 28(2), 2002).
 
 use super::run::{Failure, Playing, plan, run};
 use super::scenario::{At, Scenario};
 use crate::engine::invariant::Invariant;
 
-/// Runs tried at most.
+/// Maximum number of runs to try.
 const TRIES: u32 = 400;
 
-/// A smaller scenario.
+/// The result of shrinking.
 #[derive(Debug, Clone)]
 pub struct Shrunk {
-    /// It, with all that happens in it written out.
+    /// The smaller scenario, with all its acts listed explicitly.
     pub scenario: Scenario,
-    /// How it fails.
+    /// The failure of the smaller scenario.
     pub failure: Failure,
-    /// Runs it took.
+    /// Number of runs tried.
     pub tries: u32,
 }
 
@@ -27,7 +28,7 @@ struct Search {
 }
 
 impl Search {
-    /// Whether a scenario fails in the same way.
+    /// Runs a scenario and returns its failure if it violates the same invariant.
     fn fails(&mut self, scenario: &Scenario) -> Option<Failure> {
         if self.tries >= TRIES {
             return None;
@@ -53,7 +54,7 @@ impl Search {
         true
     }
 
-    /// Leaves out acts, half of them at first, then ever smaller parts.
+    /// Removes acts in chunks: halves at first, then ever smaller chunks.
     fn drop_acts(&mut self, best: &mut Scenario, failure: &mut Failure) {
         let mut part = best.acts.len().div_ceil(2);
         while part > 0 {
@@ -72,7 +73,7 @@ impl Search {
     }
 }
 
-/// The same run with everything that its rates draw written out as acts.
+/// Returns an equivalent scenario in which all random acts are listed explicitly.
 #[must_use]
 pub fn written_out(scenario: &Scenario, seed: u64) -> Scenario {
     let (acts, end_s) = plan(scenario, seed);
@@ -86,14 +87,14 @@ pub fn written_out(scenario: &Scenario, seed: u64) -> Scenario {
     explicit
 }
 
-/// Looks for a smaller scenario than the one that failed with `failure`. `None` if not even the same run written out fails
-/// in the same way.
+/// Searches for a smaller scenario that fails like `failure`. Returns `None` if even the same run with
+/// explicit acts does not fail in the same way.
 #[must_use]
 pub fn shrink(scenario: &Scenario, failure: &Failure, playing: Playing) -> Option<Shrunk> {
     let mut search = Search { seed: failure.seed, playing, broken: failure.violation.invariant, tries: 0 };
     let mut best = written_out(scenario, failure.seed);
     let mut failure = search.fails(&best)?;
-    // What comes after it has no part in it, if it was not waited for.
+    // Acts after the failure cannot have caused it, unless it is a failure to converge.
     let at_s = failure.at_s;
     if search.broken != Invariant::Converges {
         search.try_change(&mut best, &mut failure, |scenario| {
@@ -114,7 +115,7 @@ pub fn shrink(scenario: &Scenario, failure: &Failure, playing: Playing) -> Optio
     ] {
         search.try_change(&mut best, &mut failure, step);
     }
-    // Fewer machines, where that still fails: the lots then mean others.
+    // Try fewer machines. The seeds of the acts then select different targets, so the failure may disappear.
     loop {
         let fewer = [
             |s: &mut Scenario| s.fleet.clusters = (s.fleet.clusters / 2).max(1),

@@ -1,8 +1,8 @@
-//! Where sites lie and what joins them: topologies in GraphML, as the Internet Topology Zoo has them (Knight et al., IEEE
-//! Journal on Selected Areas in Communications 29(9), 2011), or drawn by lot.
+//! Locations of sites and the links between them: random, or from GraphML as in the Internet Topology Zoo
+//! (Knight et al., IEEE Journal on Selected Areas in Communications 29(9), 2011).
 //!
-//! From one site to another goes the shortest way along the edges, each as long as the great circle between its ends, at the
-//! speed of light in glass. Cables are longer than that, and routers take time: a lower bound.
+//! Traffic takes the shortest path along the edges at the speed of light in fibre, and each edge is a
+//! great-circle arc. This is a lower bound, because real cables are longer and routers add delay.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ use super::scenario::Scenario;
 
 /// Mean radius of the Earth.
 const EARTH_KM: f64 = 6_371.0;
-/// Light in glass of refractive index 1.468: microseconds for a kilometre.
+/// Microseconds per kilometre for light in glass of refractive index 1.468.
 const US_PER_KM: f64 = 1.468 / 0.299_792_458;
-/// Most nodes of a topology.
+/// Maximum number of nodes in a topology.
 const TOWNS_MAX: usize = 2_000;
 
 /// A site.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Town {
-    /// Its label, or its id where it has none.
+    /// The node's label, or its id if it has none.
     pub name: String,
     /// Degrees north.
     pub latitude: f64,
@@ -30,35 +30,35 @@ pub struct Town {
     pub longitude: f64,
 }
 
-/// Sites and what joins them.
+/// Sites and the links between them.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Topology {
     /// The sites.
     pub towns: Vec<Town>,
-    /// Pairs of joined sites, by number from 0.
+    /// Pairs of linked sites, by index from 0.
     pub edges: Vec<(usize, usize)>,
 }
 
-/// Why a file is no topology.
+/// An error in a topology file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{file}, line {line}: found {found}, expected {expected}")]
 pub struct TopologyError {
     /// The file.
     pub file: String,
-    /// Where in it, from 1.
+    /// The line number, from 1.
     pub line: u32,
-    /// What is there.
+    /// The content found.
     pub found: String,
-    /// What would have been right.
+    /// The content expected.
     pub expected: String,
 }
 
-/// A document, and how errors in it are told.
+/// A GraphML document, with the file name for error messages.
 struct Reader<'a> {
     file: &'a str,
     document: &'a Document<'a>,
-    /// Names of the data of nodes, by the id of their key.
+    /// Names of node attributes, by key id.
     keys: BTreeMap<&'a str, &'a str>,
 }
 
@@ -90,7 +90,7 @@ impl<'a> Reader<'a> {
 }
 
 trait Tagged {
-    /// Whether it is an element of that name, in whatever namespace.
+    /// Returns `true` if the node is an element with this name, in any namespace.
     fn has_tag_name_of(&self, name: &str) -> bool;
 }
 
@@ -101,10 +101,11 @@ impl Tagged for Node<'_, '_> {
 }
 
 impl Topology {
-    /// Reads a topology. Nodes without a place, which stand for other networks, are left out, with their edges.
+    /// Parses a topology. Nodes without coordinates represent other networks and are skipped, along with
+    /// their edges.
     ///
     /// # Errors
-    /// [`TopologyError`] with the line, what is there, and what was expected.
+    /// [`TopologyError`] with the line, the content found and the content expected.
     pub fn parse(file: &str, text: &str) -> Result<Self, TopologyError> {
         let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
         let document = Document::parse_with_options(text, options).map_err(|error| TopologyError {
@@ -155,13 +156,14 @@ impl Topology {
         Ok(topology)
     }
 
-    /// The number of a site.
+    /// Returns the index of the site with this name.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<usize> {
         self.towns.iter().position(|town| town.name == name)
     }
 
-    /// One way between all sites, in microseconds, by Floyd's algorithm; infinite where nothing joins them.
+    /// Returns the one-way delays between all sites in microseconds (Floyd–Warshall); infinite between
+    /// unconnected sites.
     #[must_use]
     pub fn delays_us(&self) -> Vec<Vec<f64>> {
         let count = self.towns.len();
@@ -187,7 +189,7 @@ impl Topology {
     }
 }
 
-/// By the haversine formula.
+/// Returns the great-circle distance, by the haversine formula.
 fn great_circle_km(a: &Town, b: &Town) -> f64 {
     let half = |from: f64, to: f64| ((to - from).to_radians() / 2.0).sin().powi(2);
     let across = a.latitude.to_radians().cos() * b.latitude.to_radians().cos();
@@ -195,8 +197,8 @@ fn great_circle_km(a: &Town, b: &Town) -> f64 {
     2.0 * EARTH_KM * chord.sqrt().min(1.0).asin()
 }
 
-/// One way between sites, in microseconds: that of the hubs first, then those of the clusters. Drawn by lot where the scenario
-/// does not say where a cluster is.
+/// Returns the one-way delays between sites in microseconds: the hubs' site first, then the clusters'.
+/// Locations that the scenario does not give are random.
 pub(crate) fn ways(scenario: &Scenario, rng: &mut fastrand::Rng) -> Vec<Vec<u32>> {
     let (network, sites) = (&scenario.network, 0..=scenario.fleet.clusters);
     let shape = |site: usize| site.checked_sub(1).and_then(|cluster| scenario.shape_of(cluster));

@@ -1,4 +1,5 @@
-//! Bytes and messages that machines send. What a message of a kind takes is measured now and then, not each time.
+//! Accounts for the bytes and messages that machines send. The size of each kind of control message is
+//! sampled, not measured every time.
 
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
@@ -7,14 +8,14 @@ use codeco_protocol::gossip::{GossipMessage, Probe};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::wire;
 
-/// Bytes of a QUIC packet around its payload, with the headers below it.
+/// Overhead of a QUIC packet in bytes, including lower-layer headers.
 const PACKET: u64 = 58;
-/// Of a handshake with certificates, in each direction.
+/// Bytes of a handshake with certificates, in each direction.
 const HANDSHAKE: u64 = 3_000;
-/// A message of a kind is measured again after so many.
+/// The size of a kind of message is measured again after this many messages.
 const MEASURED_EVERY: u32 = 64;
 
-/// See the module.
+/// Traffic totals by kind, and cached sizes of control messages.
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
     control: Vec<(Discriminant<ControlMessage>, u64, u32)>,
@@ -31,7 +32,7 @@ impl Sizes {
     }
 
     pub(crate) fn probe(&mut self, sent: &mut (u64, u64), probe: Probe) {
-        // The acknowledgement of an answer; that of a question rides on the answer.
+        // A pong needs its own acknowledgement packet; a ping's acknowledgement travels with the pong.
         let acknowledged = if matches!(probe, Probe::Pong { .. }) { PACKET } else { 0 };
         self.count(sent, "probes", PACKET + 16 + acknowledged);
     }
@@ -51,7 +52,7 @@ impl Sizes {
         self.count(sent, "gossip", payload + packets * 2 * PACKET);
     }
 
-    /// Control messages that travel in one letter, and its acknowledgement.
+    /// Counts one batch of control messages and its acknowledgement.
     pub(crate) fn letter(&mut self, sent: &mut (u64, u64), messages: &[ControlMessage]) {
         let size: u64 = messages.iter().map(|message| self.size(message)).sum();
         self.count(sent, "control", size + 2 * PACKET);
@@ -73,7 +74,7 @@ impl Sizes {
         *size
     }
 
-    /// Bytes and messages of each kind.
+    /// Returns the bytes and messages of each kind.
     pub(crate) fn kinds(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
         self.kinds.iter().map(|(kind, (bytes, messages))| (*kind, *bytes, *messages))
     }

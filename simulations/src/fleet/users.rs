@@ -1,4 +1,4 @@
-//! What users ask for: applications, changes, deletions.
+//! Random user requests: new applications, changes and deletions.
 
 use codeco_placement::home::{AppSpec, ServiceSpec};
 use codeco_placement::ledger::Upkeep;
@@ -21,7 +21,7 @@ fn percent(lot: &mut fastrand::Rng, of_hundred: u32) -> bool {
 }
 
 impl World {
-    /// One request of a user or an operator.
+    /// Performs one random request of a user or an operator.
     pub(crate) fn user(&mut self, lot: &mut fastrand::Rng) -> Result<(), Violation> {
         match lot.u8(0..12) {
             0 => {
@@ -77,7 +77,7 @@ impl World {
         self.apply(at, spec)
     }
 
-    /// A new application, at a hub or at an agent.
+    /// Applies a new random application at a hub or an agent.
     pub(crate) fn new_app(&mut self, lot: &mut fastrand::Rng) -> Result<(), Violation> {
         let hubs = self.scenario.fleet.hubs;
         let at_agent = hubs == 0 || percent(lot, self.scenario.users.at_agents_percent);

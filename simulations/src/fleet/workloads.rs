@@ -1,4 +1,4 @@
-//! What runs on the machines, and who ends it.
+//! Starts and stops copies on simulated machines, and simulates the guard.
 
 use codeco_placement::ledger::{LedgerInput, RuntimeFact};
 use codeco_protocol::ids::ReplicaId;
@@ -90,7 +90,8 @@ impl World {
         self.feed_ledger(at, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Stopped })
     }
 
-    /// The lease the guard knows of may have ended; it acts within the margin that leases allow for.
+    /// Checks whether the guard's lease has expired. If so, schedules the kill within the margin that leases
+    /// allow for.
     pub(crate) fn guard_fires(&mut self, at: usize) {
         let (now, boot) = (self.read_clock(at), self.machines[at].boot);
         let Some(node) = &self.machines[at].node else { return };

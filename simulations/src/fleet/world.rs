@@ -1,4 +1,4 @@
-//! The fleet in virtual time, and what each event does to it.
+//! The simulated fleet in virtual time, and its event dispatch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,8 @@ use crate::engine::log::EventLog;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::Runtime;
 
-/// Something that happens at one point of true time. Numbers of lives and links make events of the dead void.
+/// An event at one point in true time. Life and link numbers let events for dead processes and closed
+/// connections be ignored.
 #[derive(Debug)]
 pub(crate) enum Event {
     Ring {
@@ -52,17 +53,17 @@ pub(crate) enum Event {
         at: usize,
         life: u64,
     },
-    /// Look at what is known of others.
+    /// A process reconciles with its views of other members.
     Look {
         at: usize,
         life: u64,
     },
-    /// Tell others what was written.
+    /// A process flushes its published facts to its peers.
     Tell {
         at: usize,
         life: u64,
     },
-    /// Look at what connections tell of the network.
+    /// A process samples the network statistics of its connections.
     Measure {
         at: usize,
         life: u64,
@@ -99,14 +100,14 @@ pub(crate) enum Event {
         to: usize,
         life: u64,
     },
-    /// The other end of a connection says that it is over, or is silent for too long.
+    /// The peer has closed a connection, or its idle timeout has expired.
     Lost {
         at: usize,
         peer: usize,
         link: u64,
         parting: Parting,
     },
-    /// Whether a connection across a cut is still cut.
+    /// The idle timeout of a connection across a cut expires. It is closed if the cut persists.
     Idle {
         a: usize,
         b: usize,
@@ -116,13 +117,13 @@ pub(crate) enum Event {
         at: usize,
         life: u64,
     },
-    /// A core that failed is started again.
+    /// A failed core is restarted.
     Revive {
         at: usize,
         life: u64,
         core: Core,
     },
-    /// A slow disk has synced what a core has written.
+    /// A slow disk finishes syncing a core's records.
     Synced {
         at: usize,
         life: u64,
@@ -167,7 +168,7 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    /// In a word, for profiles.
+    /// Returns the event's category, for profiles.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Ring { .. } => "membership looks at the time",
@@ -210,12 +211,12 @@ pub(crate) struct World {
     pub(crate) oracles: Oracles,
     pub(crate) counts: Counts,
     pub(crate) series: Series,
-    /// Where users are.
+    /// The locations of users.
     pub(crate) endpoints: super::endpoints::Endpoints,
     pub(crate) watch: super::kpis::Watch,
-    /// Whether faults still happen.
+    /// True during the fault phase.
     pub(crate) stormy: bool,
-    /// Until when.
+    /// End of the fault phase.
     pub(crate) faults_end: u64,
     pub(crate) uids: u32,
     /// Bytes and messages sent by each machine.
@@ -285,7 +286,7 @@ impl World {
         self.machines[at].clock.read(self.now)
     }
 
-    /// True time at which a machine's clock shows `when`, at the earliest now.
+    /// Returns the true time at which a machine's clock reads `when`, but no earlier than now.
     pub(crate) fn when(&self, at: usize, when: BootTime) -> u64 {
         self.machines[at].clock.when(when).max(self.now)
     }
@@ -302,12 +303,12 @@ impl World {
         first..first + self.scenario.fleet.nodes
     }
 
-    /// A line of the log about a machine.
+    /// Logs a line about a machine.
     pub(crate) fn note(&mut self, at: usize, text: std::fmt::Arguments<'_>) {
         self.log.line(self.now, format_args!("{} {text}", self.machines[at].name));
     }
 
-    /// The machine whose process an event is for, if it has to wait while that is held up.
+    /// Returns the machine whose pause delays this event, if any.
     fn waits_at(event: &Event) -> Option<usize> {
         match event {
             Event::Ring { at, .. }
@@ -330,7 +331,7 @@ impl World {
         }
     }
 
-    /// As [`Self::handle`], with what it takes noted.
+    /// Like [`Self::handle`], but records the time taken in the profiler.
     pub(crate) fn handle_measured(&mut self, event: Event) -> Result<(), Violation> {
         let begun = self.profiler.before(&event);
         self.handle(event)?;
@@ -338,18 +339,18 @@ impl World {
         Ok(())
     }
 
-    /// Lets one event happen.
+    /// Handles one event.
     pub(crate) fn handle(&mut self, event: Event) -> Result<(), Violation> {
         if let Some(at) = Self::waits_at(&event) {
             let held = self.machines[at].held_until;
             if held > self.now {
-                // When faults stop, nobody is held up any more.
+                // Pauses end with the fault phase.
                 let until = if self.stormy { held.min(self.faults_end) } else { held };
                 self.queue.push(until.max(self.now) + 1, event);
                 return Ok(());
             }
             if self.machines[at].slow_until > self.now && self.rng.u8(..) < 24 {
-                // Somebody else has the processor for a while.
+                // Another process gets the CPU for a while.
                 self.machines[at].held_until = self.now + self.rng.u64(5_000..400_000);
             }
         }
@@ -418,7 +419,7 @@ impl World {
                 Ok(())
             }
             Event::Inspect => Ok(()),
-            // Of a process or a machine that is no more.
+            // The event is for a process or machine that no longer exists.
             _ => Ok(()),
         }
     }
@@ -439,7 +440,7 @@ impl World {
         }
         let Some(process) = &mut self.machines[at].process else { return false };
         let tick = tick(&mut process.ticks);
-        // While it was held up, time has passed.
+        // The tick may be overdue if the process was paused.
         let due = tick.is_some_and(|known| known <= now);
         if due {
             *tick = None;
@@ -447,7 +448,7 @@ impl World {
         due
     }
 
-    /// From which machine a member is.
+    /// Returns the machine of a member.
     pub(crate) fn machine(&self, member: MemberId) -> Option<usize> {
         Some(machine_of(member)).filter(|at| *at < self.machines.len())
     }
@@ -502,10 +503,10 @@ fn node_part(
     let mut lead = LeadConfig::new(member(at), name.clone(), lease);
     lead.uplink = Some(BitsPerSecond(1_000));
     lead.moves_per_second = scenario.fleet.moves_per_second;
-    // Whoever founds its cluster's electorate is known by this nonce until it starts.
+    // Until the elector starts, a nonce of 1 marks the founder of the cluster's electorate.
     let mut elector = ElectorConfig::new(lead, u64::from(founds), rng.u64(..));
     if rng.bool() {
-        // Some clusters are quick to replace a voter that is silent.
+        // Some clusters replace a silent voter quickly.
         elector.lost_after = Micros::from_secs(6);
     }
     let node = at;

@@ -1,6 +1,6 @@
-//! Connections of one host: few, so a sorted row of them, with the number of each.
+//! The connections of one host. There are few, so they are kept in a sorted vector.
 
-/// See the module.
+/// Pairs of peer and connection id, sorted by peer.
 #[derive(Debug, Default)]
 pub(super) struct Links(Vec<(u32, u64)>);
 

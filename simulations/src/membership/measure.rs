@@ -1,4 +1,4 @@
-//! Figures of a cluster of any size: how fast its members learn what happens, what that costs, and whom they wrong.
+//! Measures a cluster of any size: detection and dissemination times, traffic and false deaths.
 
 use std::time::{Duration, Instant};
 
@@ -9,66 +9,67 @@ use super::scenarios::{LOOK, PATIENCE, hold_some, join, quantile, seconds, settl
 use super::spread::spread;
 use super::world::{Belief, World};
 
-/// What is thought then may still be said for so long.
+/// Extra time after a stress phase, in which suspicions raised during it may still become deaths.
 const AFTERMATH: Micros = Micros::from_secs(10);
 
-/// What is measured.
+/// The length of each phase of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
-    /// Kills, one after the other, and as many restarts.
+    /// Number of kills, one after the other, each followed by a restart.
     pub kills: usize,
-    /// Seconds in which nothing happens.
+    /// Seconds of idle time.
     pub rest: u64,
     /// Seconds with 10 % loss.
     pub loss: u64,
-    /// Seconds in each of which some processes are held up.
+    /// Number of seconds in each of which some processes are paused.
     pub pauses: u64,
-    /// How many: each vote on one of them goes to everybody.
+    /// Processes paused each second. This is costly, because each vote on a paused process is sent to every
+    /// member.
     pub held: usize,
-    /// Changes that members make, one after the other.
+    /// Number of changes that members publish, one after the other.
     pub updates: usize,
 }
 
-/// Figures of one cluster; times in seconds, sorted.
+/// Measurements of one cluster. Times are in seconds, sorted.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Figures {
-    /// Members.
+    /// Number of members.
     pub nodes: usize,
-    /// From each kill until the last survivor knew.
+    /// Time from each kill until the last survivor detected it.
     pub kills: Vec<f64>,
-    /// From each kill until each survivor knew.
+    /// Time from each kill until each survivor detected it.
     pub kills_each: Vec<f64>,
-    /// From each restart until the last of the others knew.
+    /// Time from each restart until the last other member detected it.
     pub restarts: Vec<f64>,
-    /// Kills and restarts that somebody did not know of in a minute.
+    /// Kills and restarts that some member had not detected after a minute.
     pub missed: usize,
-    /// From each change that one member made until the last of the others had it.
+    /// Time from each change until the last other member received it.
     pub updates: Vec<f64>,
-    /// From each change until each of the others had it.
+    /// Time from each change until each other member received it.
     pub updates_each: Vec<f64>,
-    /// Changes that somebody did not have in a minute.
+    /// Changes that some member had not received after a minute.
     pub updates_missed: usize,
-    /// Bytes each member sent in a second of rest.
+    /// Bytes sent per member and second while idle.
     pub bytes: f64,
-    /// Probes and answers each member sent in a second of rest.
+    /// Probes and answers sent per member and second while idle.
     pub probes: f64,
-    /// Living members called dead, by how many others: while nothing but kills happened.
+    /// Live members declared dead, counted once per observer, in the phases with no fault but kills.
     pub false_deaths: usize,
-    /// The same under loss.
+    /// False deaths under packet loss.
     pub false_deaths_loss: usize,
-    /// The same while processes were held up.
+    /// False deaths while processes were paused.
     pub false_deaths_pauses: usize,
 }
 
 impl Figures {
-    /// A quantile of times.
+    /// Returns a quantile of sorted times.
     #[must_use]
     pub fn quantile(times: &[f64], share: f64) -> Option<f64> {
         quantile(times, share)
     }
 }
 
-/// Plays and measures.
+/// Runs all phases on a cluster and returns the measurements.
 #[must_use]
 pub fn measure(nodes: usize, config: RingConfig, seed: u64, extent: Extent) -> Figures {
     let mut figures = Figures { nodes, ..Figures::default() };
@@ -122,19 +123,20 @@ pub fn measure(nodes: usize, config: RingConfig, seed: u64, extent: Extent) -> F
     figures
 }
 
-/// Seconds until all know all, all having been started at once; `None` if they do not within a minute, or are more than a
-/// thousand.
+/// Returns the seconds until all members know each other after a simultaneous start. Returns `None` if that
+/// takes over a minute, or if there are more than a thousand members.
 #[must_use]
 pub fn join_time(nodes: usize, config: RingConfig, seed: u64) -> Option<f64> {
     join(nodes, config, seed).quantile(1.0)
 }
 
-/// Deaths believed, but that of `victim`.
+/// Counts the declared deaths of members other than `victim`.
 fn wrong(beliefs: &[Belief], victim: Option<usize>) -> usize {
     beliefs.iter().filter(|b| b.liveness == Liveness::Dead && Some(b.about) != victim).count()
 }
 
-/// Plays until all others believe this of a member; how long that took each, in the order in which they did.
+/// Runs until all other members see `about` in the given state. Returns the time that each took, in ascending
+/// order.
 fn until_known(world: &mut World, about: usize, what: Liveness, figures: &mut Figures) -> Vec<f64> {
     let began = world.now();
     let mut knows = vec![false; world.len()];
@@ -157,32 +159,32 @@ fn until_known(world: &mut World, about: usize, what: Liveness, figures: &mut Fi
     times
 }
 
-/// What a simulation of rest costs this machine.
+/// The real cost of simulating an idle cluster.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Rest {
     /// Virtual time.
     pub played: Micros,
     /// Real time.
     pub took: Duration,
-    /// Microseconds of processor time for one member in one second; of real time where that cannot be told.
+    /// Microseconds of CPU time per member and virtual second. Real time is used if CPU time is unavailable.
     pub micros: f64,
 }
 
-/// Plays a settled cluster in which nothing happens.
+/// Runs an idle, converged cluster and measures the cost.
 #[must_use]
 pub fn rest(nodes: usize, config: RingConfig, seed: u64, time: Micros) -> Rest {
     let mut world = settled(nodes, config, seed);
     let (began, used) = (Instant::now(), on_processor());
     world.play(time);
     let took = began.elapsed();
-    // Others may use the machine as well.
+    // Prefer CPU time, because other processes may be using the machine.
     let used = on_processor().zip(used).map_or(took, |(after, before)| after - before);
     #[allow(clippy::cast_precision_loss)]
     let micros = used.as_secs_f64() * 1e6 / seconds(time) / nodes as f64;
     Rest { played: time, took, micros }
 }
 
-/// How long this thread has run.
+/// Returns the CPU time of this thread.
 fn on_processor() -> Option<Duration> {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     text.split(' ').next()?.parse().ok().map(Duration::from_nanos)

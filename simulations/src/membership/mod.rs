@@ -1,8 +1,9 @@
-//! Whole clusters of the membership core in one thread and virtual time, over a network that delays, loses and cuts.
+//! Simulates whole clusters of the membership core in one thread and virtual time, over a network with delay,
+//! loss and cuts.
 //!
-//! Modelled: one-way delays, loss of datagrams, reliable messages that loss delays, connections that notice a silent
-//! peer after QUIC's idle time-out, dials that time out, processes that are killed, restarted or held up. Not modelled:
-//! congestion, handshake cost, processor time.
+//! Modelled: one-way delays, datagram loss, reliable messages delayed by loss, QUIC's idle timeout, dial
+//! timeouts, and processes that are killed, restarted or paused. Not modelled: congestion, handshake cost and
+//! CPU time.
 
 mod links;
 mod measure;

@@ -1,22 +1,22 @@
-//! Rumors on their way, each kept once for all whom one member tells it.
+//! Rumors in flight. A rumor that one member sends to many peers is stored only once.
 
 use codeco_protocol::gossip::Rumor;
 
-/// Stands for a rumor on its way to one member.
+/// A handle to a rumor in flight to one member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Said(u32);
 
-/// See the module.
+/// A reference-counted slab of rumors in flight.
 #[derive(Debug, Default)]
 pub(super) struct Rumors {
-    /// With how many are still to hear it.
+    /// Each rumor with its number of pending deliveries.
     all: Vec<(Rumor, u32)>,
     free: Vec<u32>,
     last: Option<u32>,
 }
 
 impl Rumors {
-    /// One more is told.
+    /// Stores a rumor for one more delivery, sharing the last entry if it is equal.
     pub(super) fn say(&mut self, rumor: Rumor) -> Said {
         if let Some(last) = self.last
             && self.all[last as usize].0 == rumor
@@ -34,7 +34,7 @@ impl Rumors {
         Said(at)
     }
 
-    /// It arrives.
+    /// Takes the rumor for a delivery.
     pub(super) fn take(&mut self, said: Said) -> Rumor {
         let (rumor, waiting) = &mut self.all[said.0 as usize];
         if *waiting > 1 {
@@ -46,7 +46,7 @@ impl Rumors {
         rumor
     }
 
-    /// It never does.
+    /// Releases a rumor that will never be delivered.
     pub(super) fn drop(&mut self, said: Said) {
         let (rumor, waiting) = &mut self.all[said.0 as usize];
         *waiting -= 1;

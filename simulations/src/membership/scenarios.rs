@@ -1,30 +1,30 @@
-//! What can happen to a cluster, and what its members should make of it.
+//! Membership scenarios: faults in a cluster, and how quickly and accurately its members detect them.
 
 use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::units::Micros;
 
 use super::world::{Belief, World};
 
-/// How long anything may take before it counts as never.
+/// Timeout after which an awaited condition counts as never reached.
 pub(super) const PATIENCE: Micros = Micros::from_secs(60);
 pub(super) const LOOK: Micros = Micros::from_millis(10);
-/// More members than this are not started all at once, but as if they had met before.
+/// Larger clusters do not start from scratch; their members start as if they had already met.
 const START_MAX: usize = 1_000;
 const KILL: &str = "kill";
 const KILL_LOSS: &str = "kill, 10 % loss";
-/// So many times more members die in a churn.
+/// The churn scenario kills this many times more members than the kill scenario.
 pub const CHURN: usize = 8;
 
 /// One line of the table.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Row {
-    /// What happened.
+    /// The scenario's name.
     pub scenario: &'static str,
-    /// Times until all concerned knew, in seconds, sorted.
+    /// Times until all members concerned had detected the event, in seconds, sorted.
     pub seconds: Vec<f64>,
-    /// Living members called dead.
+    /// Live members declared dead.
     pub false_deaths: usize,
-    /// Bytes each member sent in a second, where nothing happened.
+    /// Bytes sent per member and second, in the idle scenario.
     pub bytes: Option<f64>,
 }
 
@@ -33,14 +33,14 @@ impl Row {
         Self { scenario, seconds: Vec::new(), false_deaths: 0, bytes: None }
     }
 
-    /// A quantile of the times.
+    /// Returns a quantile of the times.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Option<f64> {
         quantile(&self.seconds, share)
     }
 }
 
-/// A quantile of what is sorted.
+/// Returns a quantile of sorted values.
 pub(super) fn quantile(sorted: &[f64], share: f64) -> Option<f64> {
     let last = sorted.len().checked_sub(1)?;
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
@@ -48,16 +48,16 @@ pub(super) fn quantile(sorted: &[f64], share: f64) -> Option<f64> {
     sorted.get(at).copied()
 }
 
-/// How much of each scenario is played.
+/// The length of each scenario.
 #[derive(Debug, Clone, Copy)]
 pub struct Effort {
-    /// Kills, one after the other.
+    /// Number of kills, one after the other.
     pub kills: usize,
-    /// Minutes in which nobody may be called dead.
+    /// Length in minutes of the scenarios in which no member may be declared dead.
     pub minutes: u64,
 }
 
-/// Plays every scenario at one size.
+/// Runs every scenario at one cluster size.
 #[must_use]
 pub fn run(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Vec<Row> {
     let mut rows = Vec::new();
@@ -65,7 +65,8 @@ pub fn run(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Vec<R
     rows
 }
 
-/// The same, or only what begins with `only`; each row is told when it is known.
+/// Runs every scenario, or those whose name begins with `only`, and passes each row to the callback as soon
+/// as it is ready.
 pub fn run_each(
     nodes: usize,
     config: RingConfig,
@@ -106,7 +107,7 @@ fn all_see_all(world: &World) -> bool {
     })
 }
 
-/// Plays until `done`; how long that took.
+/// Runs until `done` holds. Returns the time taken, or `None` on timeout.
 fn until(world: &mut World, done: impl Fn(&World) -> bool) -> Option<Micros> {
     let began = world.now();
     while !done(world) {
@@ -118,7 +119,7 @@ fn until(world: &mut World, done: impl Fn(&World) -> bool) -> Option<Micros> {
     Some(world.now().since(began))
 }
 
-/// A cluster that has settled.
+/// Returns a converged cluster.
 pub(super) fn settled(nodes: usize, config: RingConfig, seed: u64) -> World {
     let mut world =
         if nodes > START_MAX { World::met(nodes, config, seed) } else { World::new(nodes, config, seed) };
@@ -170,7 +171,7 @@ fn kills(nodes: usize, config: RingConfig, seed: u64, effort: Effort, loss: u32)
         world.restart(victim);
         until(&mut world, all_see_all);
         world.play(Micros::from_secs(6));
-        // Those of the victim were right, whatever it does now.
+        // Deaths declared for the victim were correct, even though it is up again now.
         let wrong = world.take_beliefs();
         row.false_deaths +=
             wrong.iter().filter(|b| b.liveness == Liveness::Dead && b.about != victim).count();
@@ -179,8 +180,8 @@ fn kills(nodes: usize, config: RingConfig, seed: u64, effort: Effort, loss: u32)
     row
 }
 
-/// One member after the other is killed and started again, without a pause in which the cluster could come to rest: an
-/// update that goes through it node by node, at its worst.
+/// Kills and restarts one member after another, without time for the cluster to settle. This is the worst
+/// case of a rolling update.
 fn churn(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     let mut row = Row::new("churn");
     let mut world = settled(nodes, config, seed);
@@ -195,7 +196,7 @@ fn churn(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
             wrong.iter().filter(|b| b.liveness == Liveness::Dead && b.about != victim).count();
         world.restart(victim);
         if until(&mut world, all_see_all).is_none() {
-            // It has come back, and somebody never believes it.
+            // The victim is back, but some member never sees it as alive.
             row.false_deaths += 1;
         }
         row.false_deaths += false_deaths(&mut world);
@@ -213,7 +214,7 @@ fn lossy(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     row
 }
 
-/// Every process is held up now and then, as on a machine with twice the work it can do.
+/// Pauses every process now and then, as on a machine with twice the load it can handle.
 fn held_up(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     let mut row = Row::new("pauses up to 2 s");
     let mut world = settled(nodes, config, seed);
@@ -226,11 +227,11 @@ fn held_up(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     row
 }
 
-/// So many, each for up to two seconds.
+/// Pauses up to `count` random processes, each for up to two seconds.
 pub(super) fn hold_some(world: &mut World, rng: &mut fastrand::Rng, count: usize) {
     for _ in 0..count {
         let at = rng.usize(..world.len());
-        // Not twice in a row: that would be a longer pause.
+        // Skip a recently paused process, because two pauses in a row would act as a longer one.
         if !world.is_held(at) {
             world.hold(at, Micros(rng.u64(500_000..2_000_000)));
         }
@@ -246,7 +247,8 @@ fn one_way(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     row
 }
 
-/// Until each half has given the other up, and after the heal until all see all.
+/// Partitions the cluster in halves. Measures the time until each half has declared the other dead, and the
+/// time to reconverge after healing.
 fn halves(nodes: usize, config: RingConfig, seed: u64) -> [Row; 2] {
     let mut row = Row::new("halves: both know");
     let mut heal = Row::new("halves: heal, all see all");
@@ -254,13 +256,13 @@ fn halves(nodes: usize, config: RingConfig, seed: u64) -> [Row; 2] {
     let half = nodes / 2;
     world.part(|at| u8::from(at >= half));
     let parted = |world: &World| {
-        // Whoever has given up fewer than there are on the other side need not be asked whom.
+        // Cheap check first: a member with fewer deaths than the other half has members cannot be done yet.
         let enough = |a| world.counts(a).2 >= if a < half { nodes - half } else { half };
         let across = |a: usize| if a < half { half..nodes } else { 0..half };
         (0..nodes).all(enough)
             && (0..nodes).all(|a| across(a).all(|b| world.believes(a, b) == Some(Liveness::Dead)))
     };
-    // Looked at as they come: there are as many as pairs.
+    // Count the changes as they come, because there are as many as pairs of members.
     let mut wrong = 0;
     let mut count = |world: &mut World| {
         let beliefs = world.take_beliefs();

@@ -1,8 +1,8 @@
-//! How long a change that one member makes takes until all have it, over the connections of a cluster at rest.
+//! Measures how long one member's change takes to reach all others, over the connections of an idle cluster.
 //!
-//! What is said over each connection, and when, is what production says ([`Talk`]). Everybody knows only the maps of those
-//! who are to change something: nothing waits for the others while they do not change, and all of them at ten thousand
-//! members fit in no memory.
+//! Each connection runs the production gossip sender ([`Talk`]). Members store only the maps of those that
+//! will publish a change. Unchanged maps delay nothing, and all maps of ten thousand members would not fit in
+//! memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use super::scenarios::{PATIENCE, seconds};
 use super::world::{DELAY, World};
 use crate::engine::queue::Queue;
 
-/// Until all have said what they know, and then between two changes.
+/// Time allowed for the initial exchange, and between two changes.
 const PAUSE: Micros = Micros::from_secs(2);
-/// What is changed: any fact would do.
+/// The key of the fact that is changed. Any fact would do.
 const FACT: &FactKey = &FactKey::Dialable;
-/// A stream that has just spoken does not do so again before this.
+/// Minimum interval between two sends on a stream.
 const BREATH: Micros = Micros::from_millis(1);
 
-/// What one member knows of those who change something.
+/// One member's views of the members that publish changes.
 struct Reader {
     own: Identity,
     state: OwnState,
@@ -52,7 +52,7 @@ impl Reader {
         Ok(())
     }
 
-    /// What to say to a message over the same connection.
+    /// Handles a message and returns the reply for the same connection, if any.
     fn hear(&mut self, now: BootTime, from: MemberId, message: GossipMessage) -> Option<Outgoing> {
         match message {
             GossipMessage::Sealed(sealed) => {
@@ -132,9 +132,9 @@ impl Known for Reader {
 struct Stream {
     to: usize,
     talk: Talk,
-    /// When it is to speak next.
+    /// The time of the next send.
     due: BootTime,
-    /// When what it has said last arrives: a stream keeps its order.
+    /// Arrival time of the last message sent. Later messages arrive after it, because a stream is ordered.
     arrives: BootTime,
 }
 
@@ -146,18 +146,18 @@ enum Event {
 struct Spread {
     now: BootTime,
     readers: Vec<Reader>,
-    /// Of each member, sorted by the other end.
+    /// The streams of each member, sorted by peer.
     streams: Vec<Vec<Stream>>,
     queue: Queue<Event>,
     rng: fastrand::Rng,
-    /// The change that is awaited, and who has it.
+    /// The awaited change (owner and version), and the times at which members received it.
     awaited: (MemberId, u64),
     reached: Vec<f64>,
     began: BootTime,
 }
 
-/// Has so many members change something, one after the other. From each change, how long until each of the others had it,
-/// in seconds, sorted; fewer if not all had it in a minute.
+/// Makes `changes` members publish a change, one after the other. For each change, returns the sorted times
+/// in seconds until each other member received it. Members that took over a minute are missing from the list.
 pub(super) fn spread(world: &World, changes: usize, seed: u64) -> Vec<Vec<f64>> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let origins: Vec<usize> = (0..changes).map(|_| rng.usize(..world.len())).collect();
@@ -188,7 +188,7 @@ impl Spread {
         };
         for at in 0..world.len() {
             let own = world.identity(at);
-            // Nobody here could forge anything.
+            // A dummy signature: authenticity of facts is not tested here.
             let sign = Arc::new(|_: &[u8]| Some(vec![1]));
             let signer = Signer { domain: "simulated".into(), owner: own.clone(), sign };
             let mut state = OwnState::signed(1, signer);
@@ -219,7 +219,7 @@ impl Spread {
         std::mem::take(&mut self.reached)
     }
 
-    /// Something has changed that all streams of a member look at.
+    /// Wakes all streams of a member after its state has changed.
     fn wake(&mut self, at: usize) {
         for stream in 0..self.streams[at].len() {
             self.speak_at(at, stream, self.now);
@@ -231,7 +231,7 @@ impl Spread {
         self.queue.push(when.0, Event::Speak { at, stream });
     }
 
-    /// Until time is up, or so many have what is awaited.
+    /// Runs for `time`, or until `enough` members have the awaited change.
     fn play(&mut self, time: Micros, enough: usize) {
         let end = self.now + time;
         while self.reached.len() < enough

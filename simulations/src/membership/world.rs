@@ -1,4 +1,4 @@
-//! The cluster and its network.
+//! The simulated cluster and its network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use super::links::Links;
 use super::rumors::{Rumors, Said};
 use crate::engine::queue::Queue;
 
-/// A connection notices a silent peer after this long.
+/// Idle timeout of a connection.
 const IDLE: Micros = Micros::from_secs(5);
-/// A dial without an answer fails after this long.
+/// Timeout of an unanswered dial.
 const DIAL_TIMEOUT: Micros = Micros::from_secs(5);
-/// One way, at least and at most.
+/// Minimum and maximum one-way delay, in microseconds.
 pub(super) const DELAY: (u64, u64) = (200, 1_500);
-/// A reliable message that is lost is repeated after this long.
+/// Delay before a lost reliable message is resent.
 const REPEAT: Micros = Micros::from_millis(60);
-/// Reliable messages that one connection keeps while nothing gets through; what is more is refused, as by a full outbox.
+/// Maximum reliable messages that a blocked connection queues. Further ones are dropped, as by a full outbox.
 const STUCK_MAX: usize = 1_024;
-/// Bytes of a QUIC packet around its payload, with the headers below it; and of an acknowledgement.
+/// Overhead of a QUIC packet in bytes, including lower-layer headers. Also the size of an acknowledgement.
 const PACKET: u64 = 58;
 const MILLION: u32 = 1_000_000;
 
-/// Members by number: these are kept in millions.
+/// A queued event. Members are `u32` indices to save memory, because millions of events are queued.
 #[derive(Debug, Clone, Copy)]
 enum Event {
     Tick(u32),
@@ -40,7 +40,7 @@ enum Event {
     Idle { a: u32, b: u32, link: u64 },
 }
 
-/// A rumor that does not get through.
+/// A rumor blocked by a cut.
 #[derive(Debug)]
 struct Stuck {
     link: u64,
@@ -57,20 +57,20 @@ struct Host {
     links: Links,
 }
 
-/// A change in what a member believes of another.
+/// A change in one member's view of another's liveness.
 #[derive(Debug, Clone, Copy)]
 pub struct Belief {
-    /// When.
+    /// The time of the change.
     pub at: BootTime,
-    /// Who.
+    /// The member whose view changed.
     pub observer: usize,
-    /// Of whom.
+    /// The member that the view is about.
     pub about: usize,
-    /// What.
+    /// The new liveness.
     pub liveness: Liveness,
 }
 
-/// See the module.
+/// A simulated cluster and its network.
 #[derive(Debug)]
 pub struct World {
     config: RingConfig,
@@ -80,19 +80,19 @@ pub struct World {
     shared: Arc<Shared>,
     queue: Queue<Event>,
     rumors: Rumors,
-    /// By sender and receiver.
+    /// Blocked rumors, by sender and receiver.
     stuck: BTreeMap<(u32, u32), Vec<Stuck>>,
     next_link: u64,
     rng: fastrand::Rng,
-    /// Side of each host; packets stay within one.
+    /// The partition side of each host. Packets pass only within a side.
     sides: Vec<u8>,
-    /// Directions in which nothing gets through.
+    /// One-way cuts, as sender and receiver.
     deaf: BTreeSet<(usize, usize)>,
     loss: u32,
     bytes: u64,
     probes: u64,
     beliefs: Vec<Belief>,
-    /// Of the last input, to be used again.
+    /// A reusable buffer for the outputs of a step.
     out: Vec<Out>,
 }
 
@@ -109,14 +109,14 @@ fn number(at: usize) -> u32 {
 }
 
 impl World {
-    /// `nodes` members that have been told of each other and know nothing else.
+    /// Creates `nodes` members that know of each other's existence and nothing else.
     #[must_use]
     pub fn new(nodes: usize, config: RingConfig, seed: u64) -> Self {
         Self::start(nodes, config, seed, false)
     }
 
-    /// `nodes` members that believe each other alive, and have yet to connect: without all the messages of a start at once,
-    /// of which there are as many as pairs.
+    /// Creates `nodes` members that see each other as alive but are not yet connected. This skips the
+    /// messages of a simultaneous start, whose number is quadratic.
     #[must_use]
     pub fn met(nodes: usize, config: RingConfig, seed: u64) -> Self {
         Self::start(nodes, config, seed, true)
@@ -157,7 +157,7 @@ impl World {
         world
     }
 
-    /// One that has been told of all.
+    /// Creates the membership core of a member that knows of all others.
     fn ring(&mut self, at: u32, started: u64) -> Ring {
         let (identity, seed) = (self.identity_of(at), self.rng.u64(..));
         Ring::sharing(self.config, identity, started, seed, self.now, &self.shared)
@@ -180,76 +180,76 @@ impl World {
         self.queue.push((self.now + wait).0, event);
     }
 
-    /// Virtual time.
+    /// Returns the virtual time.
     #[must_use]
     pub fn now(&self) -> BootTime {
         self.now
     }
 
-    /// Bytes sent so far by all.
+    /// Returns the bytes sent so far by all members.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Probes and answers sent so far by all.
+    /// Returns the probes and answers sent so far by all members.
     #[must_use]
     pub fn probes(&self) -> u64 {
         self.probes
     }
 
-    /// What changed in what members believe, since the last call.
+    /// Takes the liveness changes since the last call.
     pub fn take_beliefs(&mut self) -> Vec<Belief> {
         std::mem::take(&mut self.beliefs)
     }
 
-    /// Number of members.
+    /// Returns the number of members.
     #[must_use]
     pub fn len(&self) -> usize {
         self.hosts.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if there are no members.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.hosts.is_empty()
     }
 
-    /// Who a member is.
+    /// Returns a member's identity.
     #[must_use]
     pub fn identity(&self, at: usize) -> Identity {
         self.identity_of(number(at))
     }
 
-    /// Members to which one is connected, as it sees it, in order.
+    /// Returns the peers that a member considers connected, in order.
     pub fn connected(&self, at: usize) -> impl Iterator<Item = usize> {
         self.hosts[at].links.iter().map(|(other, _)| other as usize)
     }
 
-    /// Whether a member runs.
+    /// Returns `true` if a member is running.
     #[must_use]
     pub fn is_up(&self, at: usize) -> bool {
         self.hosts[at].up
     }
 
-    /// What one member believes of another.
+    /// Returns the liveness of `about` as seen by `observer`.
     #[must_use]
     pub fn believes(&self, observer: usize, about: usize) -> Option<Liveness> {
         self.hosts[observer].ring.liveness(member(number(about)))
     }
 
-    /// How many others a member believes alive, suspects, and believes dead.
+    /// Returns the numbers of other members that `observer` sees as alive, suspect and dead.
     #[must_use]
     pub fn counts(&self, observer: usize) -> (usize, usize, usize) {
         self.hosts[observer].ring.counts()
     }
 
-    /// Datagrams lost, of a million.
+    /// Sets the datagram loss, per million.
     pub fn lose(&mut self, per_million: u32) {
         self.loss = per_million;
     }
 
-    /// Parts the members: packets pass only within a side.
+    /// Partitions the members. Packets pass only within a side.
     pub fn part(&mut self, side_of: impl Fn(usize) -> u8) {
         self.sides = (0..self.hosts.len()).map(side_of).collect();
         let of = |(a, host): (usize, &Host)| {
@@ -263,7 +263,7 @@ impl World {
         }
     }
 
-    /// Everybody reaches everybody again.
+    /// Heals all partitions and cuts.
     pub fn heal(&mut self) {
         self.sides.fill(0);
         self.deaf.clear();
@@ -276,7 +276,7 @@ impl World {
         }
     }
 
-    /// It is repeated until the connection is given up, so it is kept until something gets through again.
+    /// Keeps a blocked rumor until the cut heals, because QUIC resends it until the connection is given up.
     fn hold_stuck(&mut self, (from, to): (u32, u32), stuck: Stuck) {
         let all = self.stuck.entry((from, to)).or_default();
         if all.len() < STUCK_MAX {
@@ -292,12 +292,12 @@ impl World {
         }
     }
 
-    /// Nothing gets from `from` to `to` any more.
+    /// Cuts the direction from `from` to `to`.
     pub fn deafen(&mut self, from: usize, to: usize) {
         self.deaf.insert((from, to));
     }
 
-    /// Ends a process at once.
+    /// Kills a process.
     pub fn kill(&mut self, at: usize) {
         self.hosts[at].up = false;
         let links = std::mem::take(&mut self.hosts[at].links);
@@ -308,7 +308,7 @@ impl World {
         }
     }
 
-    /// Starts it again, with a new life.
+    /// Restarts a process with a new life.
     pub fn restart(&mut self, at: usize) {
         let ring = self.ring(number(at), self.now.0);
         let host = &mut self.hosts[at];
@@ -318,12 +318,12 @@ impl World {
         self.after(Micros(1), Event::Tick(number(at)));
     }
 
-    /// Holds a process up: it does nothing for a while, then everything at once.
+    /// Pauses a process: it does nothing for `time`, then handles everything at once.
     pub fn hold(&mut self, at: usize, time: Micros) {
         self.hosts[at].held_until = self.now + time;
     }
 
-    /// Whether a process is held up, or was a moment ago.
+    /// Returns `true` if a process is paused, or was within the last three seconds.
     #[must_use]
     pub fn is_held(&self, at: usize) -> bool {
         self.hosts[at].held_until + Micros::from_secs(3) > self.now
@@ -338,7 +338,7 @@ impl World {
         Micros(self.rng.u64(DELAY.0..=DELAY.1))
     }
 
-    /// Plays until `end`.
+    /// Runs until `end`.
     pub fn play_until(&mut self, end: BootTime) {
         while let Some((at, event)) = self.queue.pop(end.0) {
             self.now = self.now.max(BootTime(at));
@@ -347,12 +347,12 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    /// Plays for `time`.
+    /// Runs for `time`.
     pub fn play(&mut self, time: Micros) {
         self.play_until(self.now + time);
     }
 
-    /// The host an event is for; it waits while that is held up.
+    /// Handles an event, or postpones it while its host is paused.
     fn step(&mut self, event: Event) {
         let host = match event {
             Event::Tick(at) | Event::Lost { at, .. } => at,
@@ -447,7 +447,8 @@ impl World {
                 self.bytes += PACKET + 16;
                 self.probes += 1;
                 if matches!(probe, Probe::Pong { .. }) {
-                    // The acknowledgement of the answer; that of the question rides on it.
+                    // A pong needs its own acknowledgement packet; a ping's acknowledgement travels with the
+                    // pong.
                     self.bytes += PACKET;
                 }
                 let lost = self.rng.u32(0..MILLION) < self.loss;

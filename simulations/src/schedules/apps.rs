@@ -1,4 +1,4 @@
-//! What users do: apply, change, scale, delete.
+//! Simulated user requests: apply, change, scale and delete applications.
 
 use codeco_placement::home::{AppSpec, ServiceSpec};
 use codeco_placement::ledger::{LedgerInput, Upkeep};
@@ -14,7 +14,7 @@ use crate::schedules::chores::Chore;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
-/// Names in use: few, so that deleted applications come back under another uid.
+/// Application names. There are few, so that deleted applications come back under another uid.
 const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
 
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Users {
 }
 
 impl World {
-    /// One request of a user, and the time of the next.
+    /// Performs one user request and schedules the next.
     pub(crate) fn user(&mut self) -> Result<(), Violation> {
         if !self.stormy {
             return Ok(());
@@ -37,7 +37,7 @@ impl World {
             _ => {}
         }
         let now = self.read_clock(self.home_machine());
-        // With fewer names more requests change what runs.
+        // With fewer names, more requests change a running application.
         let names = if self.chores.kind.is_some() { 2 } else { NAMES.len() };
         let name = AppName::new(NAMES[self.rng.usize(0..names)])
             .unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"));
@@ -90,7 +90,7 @@ impl World {
         self.carry_home_or_crash(out)
     }
 
-    /// An operator cordons, drains or opens a node.
+    /// An operator cordons, drains or uncordons a random node.
     fn operate_on_a_node(&mut self) -> Result<(), Violation> {
         let node = self.rng.usize(0..self.nodes.len());
         let upkeep = [Upkeep::Open, Upkeep::Cordoned, Upkeep::Draining][self.rng.usize(0..3)];
@@ -107,12 +107,12 @@ impl World {
         self.feed_ledger(node, LedgerInput::Upkeep(upkeep))
     }
 
-    /// Nodes that are down are opened when they come back.
+    /// Uncordons all nodes. Nodes that are down are uncordoned when they restart.
     pub(crate) fn open_all_nodes(&mut self) -> Result<(), Violation> {
         (0..self.nodes.len()).try_for_each(|node| self.set_upkeep(node, Upkeep::Open))
     }
 
-    /// An operator drains a cluster, or ends that.
+    /// An operator starts or ends the drain of a random cluster.
     fn operate_on_a_cluster(&mut self) -> Result<(), Violation> {
         let cluster = self.rng.usize(0..self.clusters.len());
         let drained = self.rng.bool();
@@ -165,7 +165,8 @@ impl World {
         });
         let services: Vec<ServiceSpec> = services.collect();
         let profile = profiles[self.rng.usize(0..profiles.len())];
-        // Half of the applications of two services have a channel between them, which not every link has room for.
+        // Half of the applications with two services have a channel between them. Not every link has room for
+        // it.
         let talks = services.len() == 2 && matches!(profile, Profile::Resilience | Profile::Cost);
         let channels = talks.then(|| channel(&services)).into_iter().collect();
         AppSpec {
@@ -186,7 +187,7 @@ impl World {
     }
 }
 
-/// Something that can be told of a checkpoint.
+/// Returns a minimal container, so that a checkpoint can be passed to the workload.
 fn container() -> ContainerSpec {
     ContainerSpec {
         name: "c".into(),

@@ -1,4 +1,4 @@
-//! Feeding the cores and carrying out their outputs, in order, with a crash at any point.
+//! Feeds inputs to the cores and executes their outputs in order, with a possible crash at any point.
 
 use codeco_placement::election::elector::{
     ElectionRecord, Elector, ElectorInput, ElectorNote, ElectorOutput, Entry,
@@ -14,11 +14,11 @@ use crate::fleet::invariants::{check_links, check_promises, check_reservations};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
-/// Share of steps amid whose outputs the process dies, while faults last.
+/// Probability that a process crashes partway through the outputs of a step, while faults are enabled.
 const CRASH_AMID_OUTPUTS: f64 = 0.001;
 
 impl World {
-    /// Where in `outputs` the process dies, if it does.
+    /// Returns the number of outputs after which the process crashes, or `None` if it survives.
     fn crash_point(&mut self, outputs: usize) -> Option<usize> {
         let dies = self.stormy && outputs > 0 && self.rng.f64() < CRASH_AMID_OUTPUTS;
         dies.then(|| self.rng.usize(0..=outputs))
@@ -142,14 +142,15 @@ impl World {
         elector.handle(now, input, &mut out);
         let lead = elector.lead();
         check_links(lead)?;
-        // A sample of the steps shows that links are used: adding them up costs more than most steps.
+        // Link usage is counted only for a sample of steps, because summing it costs more than most steps do.
         if replayed.is_some() {
             let (links, uplinks) = (lead.link_reservations(), lead.traits().uplink_reserved.0);
             self.counts.links_reserved += u64::from(!links.is_empty());
             self.counts.uplinks_reserved += u64::from(uplinks > 0);
             self.counts.links_full += u64::from(links.values().any(|used| used.0 > 60) || uplinks > 20);
         }
-        // What comes just before a takeover is complete is left unanswered; its repeat is the first that counts.
+        // An input that arrives just before a takeover completes gets no answer. Only its repeat takes
+        // effect, so it is not replayed.
         if let Some(lead) = elector.in_office() {
             self.oracle.decided(lead);
             self.counts.brake_held += u64::from(lead.brake().is_some_and(|brake| brake.held > 0));
@@ -177,7 +178,7 @@ impl World {
         Ok(())
     }
 
-    /// An operator's word, said to whoever leads there now.
+    /// Sends an operator's command to release the brake to the elector on `node`.
     pub(crate) fn release_brake(&mut self, node: usize) -> Result<(), Violation> {
         let now = self.read_clock(node);
         let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
@@ -237,7 +238,8 @@ impl World {
                     let keeps = |replica: &ReplicaId| {
                         lead.is_some_and(|lead| lead.mandates().any(|(known, _)| known == replica))
                     };
-                    // What is handed back already left its answer behind; it was true when it was given.
+                    // The answer may be about a mandate that has been handed back since. It was true when the
+                    // lead produced it.
                     if let ControlMessage::Accepted { replica, mandate, .. } = &message
                         && keeps(replica)
                     {
@@ -285,7 +287,7 @@ impl World {
             LeadNote::Overlaps(..) => self.counts.overlaps += 1,
             LeadNote::Adopted(replica, _, token) => {
                 self.counts.adoptions += 1;
-                // The order to stop it was lost on the way.
+                // The stop order for this copy was lost in transit.
                 let mut processes = self.nodes.iter().flat_map(|host| host.runtime.processes());
                 if processes.any(|process| process.serves(replica) && process.workload.token == *token) {
                     self.oracle.serves(replica);
@@ -315,7 +317,8 @@ impl World {
         self.carry_home_or_crash(out)
     }
 
-    /// Carries out what a home wants done, or dies amid it. Whether all of it was done can be seen from the home.
+    /// Executes a home's outputs, or crashes partway through. The caller can detect a crash by the home being
+    /// down.
     pub(crate) fn carry_home_or_crash(&mut self, mut out: Vec<HomeOutput>) -> Result<(), Violation> {
         if let Some(point) = self.crash_point(out.len()) {
             self.counts.crashes_amid_outputs += 1;
@@ -375,7 +378,7 @@ impl World {
 }
 
 impl World {
-    /// One step in eight is replayed.
+    /// Returns `true` for one step in eight, at random.
     pub(crate) fn picks_replay(&mut self) -> bool {
         self.rng.u8(..) < 32
     }

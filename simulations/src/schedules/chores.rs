@@ -1,4 +1,5 @@
-//! Things that people do to their machines amid the faults of a schedule: one kind in a schedule, by its seed.
+//! Operator actions («chores») that happen amid the faults of a schedule. The seed selects one kind per
+//! schedule.
 
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;
@@ -12,28 +13,29 @@ use crate::engine::invariant::Violation;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
-/// The lease of nodes before or after [`Chore::ChangedLease`].
+/// The node lease before or after [`Chore::ChangedLease`].
 const LONG_LEASE: Micros = Micros::from_secs(14);
 
-/// See the module.
+/// A kind of operator action that a schedule includes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Chore {
-    /// The disk of a node is started on another machine, while the original runs on until its lease ends. One copy in four lacks
-    /// the ledger's journal.
+    /// A node's disk is cloned and started on another machine, while the original runs until its lease ends.
+    /// One clone in four lacks the ledger's journal.
     CopiedDisk,
     /// The lease is made shorter or longer, node by node.
     ChangedLease,
     /// Services change between `autonomous` and `fence`.
     ChangedPolicy,
-    /// A site loses its power, is declared lost, and is switched on again.
+    /// A site loses power, is declared lost, and is switched on again.
     LostSite,
-    /// All machines of a site go back to a snapshot.
+    /// All machines of a site are restored from a snapshot.
     SiteSnapshot,
-    /// Once the fleet is at rest, the home goes back to a backup.
+    /// Once the fleet has converged, the home is restored from a backup.
     HomeBackup,
-    /// The same, its keeper is gone, and one site is late.
+    /// Like `HomeBackup`, but the home's keeper is gone and one site answers late.
     HomeBackupAlone,
-    /// Once the fleet is at rest, all applications are given to a second home that has not heard of the first.
+    /// Once the fleet has converged, all applications are applied to a second home that does not know the
+    /// first.
     SecondHome,
 }
 
@@ -49,34 +51,36 @@ impl Chore {
         Self::SecondHome,
     ];
 
-    /// The chore of a schedule; half of them have none.
+    /// Returns the chore for a seed. Half of the seeds have none.
     #[must_use]
     pub fn of(seed: u64) -> Option<Self> {
         Self::ALL.get(usize::try_from(seed % 16).ok()?).copied()
     }
 }
 
-/// The chore of a world, and what it has put aside.
+/// The chore of a world and its saved state.
 #[derive(Debug, Default)]
 pub(crate) struct Chores {
     pub(crate) kind: Option<Chore>,
-    /// Copies on the originals of copied disks, and the end of their leases.
+    /// Copies still running on the originals of cloned disks, each with the end of its lease.
     pub(crate) originals: Vec<(Workload, u64)>,
-    /// Disks of the first cluster's nodes.
+    /// Snapshot of the disks of the first cluster's nodes.
     snapshot: Vec<(Vec<LedgerRecord>, Vec<ElectionRecord>)>,
     pub(crate) backup: Option<Vec<HomeRecord>>,
-    /// The lease that nodes are given one by one.
+    /// The new lease duration, rolled out node by node.
     next_lease: Micros,
-    /// No node is restarted before: a new lead needs some seconds to decide anything.
+    /// No node is restarted before this time, because a new lead needs some seconds to decide anything.
     rests_until: u64,
-    /// A disk has gone back: checkpoints that were left since are lost with it.
+    /// True if a disk was restored from a snapshot, which loses the checkpoints recorded since.
     pub(crate) went_back: bool,
-    /// The home has gone back and cannot learn what was deleted since.
+    /// True if the home was restored without a keeper, so it cannot learn which applications were deleted
+    /// since.
     pub(crate) home_is_alone: bool,
 }
 
 impl Chores {
-    /// Time by which faults last longer: under the long lease first copies start late, and waiting one out takes long.
+    /// Returns the extra duration of the fault phase. With the long lease, first copies start late and
+    /// waiting one out takes long.
     pub(crate) fn slack(&self) -> u64 {
         if self.kind == Some(Chore::ChangedLease) { 3 * LONG_LEASE.0 / 2 } else { 0 }
     }
@@ -98,7 +102,7 @@ impl World {
         self.after(span, Event::Chore);
     }
 
-    /// One step of the chore, and the time of the next.
+    /// Performs one step of the chore and schedules the next.
     pub(crate) fn chore(&mut self) -> Result<(), Violation> {
         let Some(kind) = self.chores.kind.filter(|_| self.stormy) else { return Ok(()) };
         let longest =
@@ -121,7 +125,7 @@ impl World {
         }
     }
 
-    /// Mostly a node with a `fence` copy: chores elsewhere seldom put a rule to the test.
+    /// Picks a node, usually one with a `fence` copy, because chores on other nodes seldom exercise a rule.
     fn node_for_chore(&mut self) -> usize {
         let has_copy = |node: &usize| self.nodes[*node].runtime.has_fenced();
         let with_copies: Vec<usize> = (0..self.nodes.len()).filter(has_copy).collect();
@@ -129,8 +133,8 @@ impl World {
         aimed.unwrap_or_else(|| self.rng.usize(0..self.nodes.len()))
     }
 
-    /// Restarts a node with the next lease. Leads and nodes with `fence` copies come last, and the lead may go while such a
-    /// node is cut off: its successor then has another lease than that node.
+    /// Restarts a node with the new lease. Leads and nodes with `fence` copies are restarted last. The lead
+    /// may restart while such a node is cut off, so that the next lead's lease differs from that node's.
     fn change_lease(&mut self, node: usize) -> Result<(), Violation> {
         let cluster = self.nodes[node].cluster;
         let lead = self.lead_of(cluster).map(|(at, _)| at);
@@ -162,7 +166,7 @@ impl World {
         self.crash_elector(node)?;
         self.set_lease(node, self.chores.next_lease);
         if self.rng.u8(..4) != 0 {
-            // An update takes less long than a crash may.
+            // An update has a shorter downtime than a crash may have.
             let down = self.rng.u64(10_000..500_000);
             self.after(down, Event::AgentStart { node, life: self.nodes[node].life });
             self.after(down, Event::ElectorStart { node, life: self.electors[node].life });
@@ -196,7 +200,7 @@ impl World {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster).collect()
     }
 
-    /// Connections end with the processes at their ends, and so do the messages in them.
+    /// Reboots all nodes of a cluster. Their connections close, so messages in flight are dropped.
     fn switch_off(&mut self, cluster: usize) -> Result<(), Violation> {
         for node in self.nodes_of(cluster) {
             self.reboot(node)?;
@@ -208,7 +212,7 @@ impl World {
     fn lose_site(&mut self, cluster: usize) -> Result<(), Violation> {
         self.switch_off(cluster)?;
         if self.rng.bool() {
-            // Its power is back before its uplink.
+            // The site's power returns before its uplink does.
             let span = self.rng.u64(8_000_000..20_000_000);
             for node in self.nodes_of(cluster) {
                 self.cut_both_ways(node, self.home_machine(), span);

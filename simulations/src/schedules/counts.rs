@@ -1,17 +1,17 @@
-//! What happened in a run, counted.
+//! Event counters of a run.
 
 use std::fmt;
 
 macro_rules! counts {
     ($($(#[$doc:meta])* $name:ident: $label:literal,)*) => {
-        /// What happened in one run or in many.
+        /// Event counters of one run or of many.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
         pub struct Counts {
             $($(#[$doc])* pub $name: u64,)*
         }
 
         impl Counts {
-            /// Adds those of another run.
+            /// Adds the counters of another run.
             pub fn add(&mut self, other: &Counts) {
                 $(self.$name += other.$name;)*
             }
@@ -22,7 +22,8 @@ macro_rules! counts {
                 vec![$(($label, self.$name),)*]
             }
 
-            /// Labels of what never happened. A set of runs in which something never happened proves nothing about it.
+            /// Returns the labels of counters that are zero. A set of runs proves nothing about an event that
+            /// never occurred in it.
             #[must_use]
             pub fn missing(&self) -> Vec<&'static str> {
                 let mut missing = Vec::new();
@@ -49,9 +50,9 @@ counts! {
     lost: "messages lost",
     /// Messages the network repeated.
     repeated: "messages repeated",
-    /// Messages held up for seconds.
+    /// Messages delayed by seconds.
     delayed: "messages delayed by seconds",
-    /// Messages that met a cut link.
+    /// Messages dropped at a cut link.
     cut: "messages stopped by a cut link",
     /// Agents killed.
     agent_crashes: "agent crashes",
@@ -67,7 +68,7 @@ counts! {
     elector_crashes: "elector crashes",
     /// Electors killed while they led.
     lead_crashes: "lead crashes",
-    /// Leads that another member followed.
+    /// Leads succeeded by another member.
     successions: "leads succeeded by another member",
     /// Voters admitted.
     voters_added: "voters admitted",
@@ -91,23 +92,23 @@ counts! {
     scaled: "applications scaled",
     /// Applications deleted.
     deleted: "applications deleted",
-    /// Applications gone for good.
+    /// Applications permanently removed.
     removed: "applications removed",
-    /// Promises of nodes that reached their lead.
+    /// Commits of nodes that reached their lead.
     placements: "placements",
-    /// Placements on another node than the last.
+    /// Placements on a different node than before.
     moves: "moves to another node",
-    /// Placements in another cluster than the last.
+    /// Placements in a different cluster than before.
     migrations: "moves to another cluster",
-    /// Terms begun by a lead that knew nodes.
+    /// Terms begun by a lead that already knew of nodes.
     takeovers: "takeovers",
-    /// Copies taken over by a lead that did not know of them.
+    /// Copies adopted by a lead that did not know of them.
     adoptions: "adoptions",
     /// Nodes waited out.
     nodes_lost: "nodes waited out",
     /// Nodes that came back.
     nodes_back: "nodes that came back",
-    /// Leads that missed most of their nodes at once.
+    /// Brakes engaged by a lead that lost contact with most of its nodes at once.
     brakes_engaged: "brakes engaged",
     /// Steps of a lead whose brake held a replica back.
     brake_held: "steps with a replica held by a brake",
@@ -115,37 +116,37 @@ counts! {
     brakes_ended: "brakes ended by return",
     /// Brakes that an operator released.
     brakes_released: "brakes released by an operator",
-    /// Left-behind copies ordered to stop.
+    /// Obsolete copies ordered to stop.
     revocations: "copies revoked",
-    /// Copies that served and were stopped before the next one was there.
+    /// Serving copies that were stopped before their replacement was ready.
     taken_away: "copies stopped before the next was ready",
-    /// Copies that served until the next one was ready.
+    /// Copies that served until their replacement was ready.
     overlaps: "copies replaced by overlap",
-    /// Copies that were told what the one before them had left.
+    /// Copies that received their predecessor's checkpoint.
     handed_over: "checkpoints handed over",
     /// Nodes that operators cordoned or drained.
     drains: "nodes cordoned or drained",
-    /// Plans of moves that leads began to carry out.
+    /// Rebalancing plans that leads began to execute.
     plans: "plans of moves",
     /// Clusters that operators drained.
     cluster_drains: "clusters drained",
     /// Steps of a lead with bandwidth reserved on links.
     links_reserved: "steps with bandwidth reserved on links",
-    /// The same on its uplink.
+    /// Steps of a lead with bandwidth reserved on its uplink.
     uplinks_reserved: "steps with bandwidth reserved on uplinks",
-    /// The same with a link on which another channel has no room.
+    /// Steps of a lead with a link that has no room for another channel.
     links_full: "steps with a link that had no room for a channel",
-    /// Mandates asked back.
+    /// Mandates recalled.
     recalls: "recalls",
-    /// Mandates that went back.
+    /// Mandates handed back.
     handed_back: "mandates handed back",
     /// Replicas stopped by the guard.
     guard_kills: "copies stopped by the guard",
-    /// Reservations refused or run out.
+    /// Reservations refused or expired.
     reservations_closed: "reservations closed uncommitted",
-    /// Messages given twice to a copy of a core.
+    /// Messages delivered a second time to a clone of a core.
     replays: "messages replayed to a copy",
-    /// Recoveries compared with the snapshot's.
+    /// Recoveries from the journal compared with recovery from a snapshot.
     recoveries: "recoveries compared",
     /// Disks started on a second machine.
     copied_disks: "copied disks",
@@ -155,9 +156,9 @@ counts! {
     policy_changes: "policy changes",
     /// Sites declared lost, and switched on again.
     lost_sites: "lost sites",
-    /// Sites put back to a snapshot.
+    /// Sites restored from a snapshot.
     restored_sites: "restored sites",
-    /// Homes put back to a backup.
+    /// Homes restored from a backup.
     restored_homes: "restored homes",
     /// Applications given to a second home.
     second_homes: "second homes",

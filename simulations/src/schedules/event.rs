@@ -6,7 +6,7 @@ use codeco_protocol::ids::{MemberId, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Term, Token};
 
-/// Something that happens at one point of true time. Numbers of lives and boots make events of dead processes void.
+/// An event at one point in true time. Life and boot numbers let events for dead processes be ignored.
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
     Deliver {
@@ -75,7 +75,7 @@ pub(crate) enum Event {
     },
     LookAround,
     User,
-    /// An operator says that the nodes a lead misses are gone.
+    /// An operator releases a lead's brake, confirming that the missing nodes are gone.
     ReleaseBrake {
         node: usize,
     },

@@ -1,4 +1,4 @@
-//! What goes wrong, and when.
+//! Random fault injection for schedules.
 
 use codeco_placement::election::elector::Written;
 use codeco_placement::election::electorate::Voter;
@@ -12,7 +12,7 @@ use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
 impl World {
-    /// One fault, drawn by lot, and the time of the next.
+    /// Injects one random fault and schedules the next.
     pub(crate) fn fault(&mut self) -> Result<(), Violation> {
         if !self.stormy {
             return Ok(());
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// The machine goes down with all that runs on it. Its clock begins anew.
+    /// Reboots a machine, killing everything on it. Its boot clock restarts.
     pub(crate) fn reboot(&mut self, node: usize) -> Result<(), Violation> {
         self.counts.reboots += 1;
         self.log.line(self.now, format_args!("{:?} reboots", self.nodes[node].config.id));
@@ -57,7 +57,7 @@ impl World {
         Ok(())
     }
 
-    /// The agent dies and finds no journal when it comes back. What it ran may run on.
+    /// Crashes the agent and erases its journals. Its copies may keep running.
     fn lose_disk(&mut self, node: usize) -> Result<(), Violation> {
         if self.disk_losses_left == 0 || !self.can_spare(node) || self.nodes[node].ledger.is_none() {
             return Ok(());
@@ -75,8 +75,9 @@ impl World {
         Ok(())
     }
 
-    /// Whether records and votes of a cluster outlive the loss of this disk: its node does not vote, or the voters agree
-    /// on who they are, a majority is left without it, and no other is lost already.
+    /// Returns `true` if the cluster's records and votes survive the loss of this disk. That holds if the
+    /// node is no voter, or if the voters agree on the electorate, a majority remains without this node, and
+    /// no other voter is lost already.
     fn can_spare(&self, node: usize) -> bool {
         let cluster = self.nodes[node].cluster;
         let of_cluster = (0..self.nodes.len()).filter(|at| self.nodes[*at].cluster == cluster);
@@ -92,7 +93,8 @@ impl World {
         let Some((_, newest)) = voting.iter().max_by_key(|(_, electorate)| electorate.version()) else {
             return false;
         };
-        // Of two voters neither can be spared, so neither can whoever is about to become the second.
+        // An electorate of two can spare neither voter, so a node about to become the second voter cannot be
+        // spared either.
         let small = known.len() < 3;
         if !voting.iter().any(|(at, _)| *at == node) {
             return small || newest.size() >= 3;
@@ -139,7 +141,7 @@ impl World {
         self.after(span, Event::Heal { from, to });
     }
 
-    /// Somebody else uses more, or less, of a node.
+    /// Changes the resources that foreign pods use on a node.
     fn change_foreign_use(&mut self, node: usize) -> Result<(), Violation> {
         let used = self.rng.u64(0..4) * 100;
         self.nodes[node].foreign = Resources::new(MilliCpu(used), Bytes(used));
@@ -147,7 +149,7 @@ impl World {
         self.feed_ledger(node, LedgerInput::Capacity { capacity, foreign })
     }
 
-    /// From now on everything works. Who is down comes back by itself within seconds.
+    /// Ends the fault phase. Processes that are down restart by themselves within seconds.
     pub(crate) fn end_faults(&mut self) -> Result<(), Violation> {
         self.log.line(self.now, format_args!("faults end"));
         self.stormy = false;

@@ -1,4 +1,5 @@
-//! The three kinds of hosts: a core that may be down, and the disk that outlives it.
+//! The hosts of nodes, electors and the home. Each has a core that may be down, and a disk that outlives the
+//! core.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use codeco_protocol::token::{MandateId, Term, Token};
 
 use crate::engine::runtime::Runtime;
 
-/// A node: ledger, its disk, its runtime.
+/// A node: its ledger, disk and runtime.
 #[derive(Debug)]
 pub(crate) struct NodeHost {
     pub(crate) config: LedgerConfig,
@@ -21,20 +22,20 @@ pub(crate) struct NodeHost {
     pub(crate) runtime: Runtime,
     pub(crate) capacity: Resources,
     pub(crate) foreign: Resources,
-    /// Whether an operator has ever had it drained.
+    /// True if an operator has ever drained the node.
     pub(crate) drained: bool,
-    /// Number of the agent's life; events of earlier ones are void.
+    /// Sequence number of the agent's life. Events of earlier lives are ignored.
     pub(crate) life: u64,
-    /// Number of the machine's boot.
+    /// Sequence number of the machine's boot.
     pub(crate) boot: u64,
     pub(crate) tick_at: Option<u64>,
-    /// Promises that left this node and were not closed on its disk since.
+    /// Copies for which the node sent `Committed` and has not journalled `Closed` since.
     pub(crate) told: BTreeSet<(ReplicaId, Token)>,
-    /// The latest term this agent has heard of.
+    /// The latest term that this agent knows.
     pub(crate) heard: Term,
 }
 
-/// The elector of a node, perhaps its cluster's lead, and its disk.
+/// The elector of a node, which may be its cluster's lead, and its disk.
 #[derive(Debug)]
 pub(crate) struct ElectorHost {
     pub(crate) config: ElectorConfig,
@@ -44,14 +45,14 @@ pub(crate) struct ElectorHost {
     pub(crate) tick_at: Option<u64>,
 }
 
-/// What is true of a cluster, whoever leads it.
+/// Ground truth about a cluster, independent of its current lead.
 #[derive(Debug)]
 pub(crate) struct ClusterHost {
     pub(crate) name: ClusterName,
     pub(crate) summaries: u64,
-    /// Mandates that leads said they have placed, not handed back since.
+    /// Mandates that the cluster's leads have accepted and not handed back.
     pub(crate) told: BTreeSet<(ReplicaId, MandateId)>,
-    /// Leads that took office here.
+    /// The member that most recently became the lead.
     pub(crate) last_lead: Option<MemberId>,
 }
 
@@ -65,11 +66,11 @@ pub(crate) struct HomeHost {
     pub(crate) tick_at: Option<u64>,
     /// Latest summary of each cluster: number, time of sending, content.
     pub(crate) view: BTreeMap<ClusterName, (u64, u64, ClusterFacts)>,
-    /// Offers that left, with the highest term each, not handed back on disk since.
+    /// Mandates offered and not journalled as handed back, each with the highest term offered to.
     pub(crate) told: BTreeMap<(ReplicaId, MandateId), Term>,
 }
 
-/// A member whose id is readable in the log.
+/// Returns a member id that is readable in the log.
 pub(crate) fn member(number: u32) -> MemberId {
     MemberId(u128::from(number) << 96)
 }

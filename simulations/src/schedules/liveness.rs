@@ -1,4 +1,4 @@
-//! I8: what must be so once faults have stopped for a while.
+//! I8: the convergence conditions that must hold some time after faults have stopped.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::engine::runtime::State;
 use crate::schedules::world::World;
 
 impl World {
-    /// What is not yet as it must be; nothing if all has converged.
+    /// Describes the first thing that has not converged. Returns `None` if everything has.
     pub(crate) fn unsettled(&self) -> Option<String> {
         let Some(home) = &self.home.home else { return Some("the home is down".into()) };
         if self.nodes.iter().any(|host| host.ledger.is_none()) {
@@ -75,8 +75,9 @@ impl World {
         running
     }
 
-    /// Whether a copy of an older generation serves, and may not be changed because others of its service are away, or
-    /// because the change has stopped at others for which there is no room: why is looked at for each of those.
+    /// Returns `true` if an outdated copy is serving and the rollout budget forbids replacing it, because
+    /// other replicas of its service are missing or have no room for the new generation. Those replicas are
+    /// checked separately.
     fn waits_for_budget(
         &self,
         service: &ServiceSpec,
@@ -96,7 +97,8 @@ impl World {
         matches!(copies, [(.., State::Ready)]) && blocked >= service.max_unavailable
     }
 
-    /// Whether a copy of an older generation serves because the newest has room nowhere, not even in its place.
+    /// Returns `true` if an outdated copy is serving because the new generation fits nowhere, not even in its
+    /// place.
     fn waits_for_room(&self, service: &ServiceSpec, copies: &[(usize, Token, u64, State)]) -> bool {
         let [(node, token, _, State::Ready)] = copies else { return false };
         let own = self.nodes[*node].runtime.processes().find(|p| p.workload.token == *token);
@@ -143,7 +145,8 @@ impl World {
         (!agrees).then(|| format!("runs under {token}, its home has {mandate:?}"))
     }
 
-    /// As many voters as the cluster is worth, each in its present life and with every record.
+    /// Describes a problem with the electorate, if any. It must have enough voters for the cluster's size,
+    /// each in its current incarnation and with every record stored.
     fn electorate_unsettled(&self, cluster: usize) -> Option<String> {
         let (node, _) = self.lead_of(cluster)?;
         let elector = self.electors[node].elector.as_ref()?;
@@ -167,7 +170,7 @@ impl World {
         None
     }
 
-    /// Why a replica that does not run should.
+    /// For a replica that is not running, names a node that has room for it, if there is one.
     fn fits_somewhere(&self, service: &ServiceSpec) -> Option<String> {
         let fits = self.nodes.iter().find(|host| {
             let ledger = host.ledger.as_ref();
@@ -178,7 +181,7 @@ impl World {
         Some(format!("runs nowhere, {:?} has room", fits.config.id))
     }
 
-    /// Reservations, stops and mandates that nobody needs.
+    /// Describes a leftover commit, unfinished stop or mandate, if there is one.
     fn leftovers(&self) -> Option<String> {
         for host in &self.nodes {
             let running: Vec<_> =
@@ -217,8 +220,8 @@ impl World {
     }
 }
 
-/// Whether an application has ASSURED channels, so that a copy that is missing, or serves under an older generation, may
-/// wait for bandwidth rather than for room. That it waits for that is not looked at: invariant I7 is judged instead.
+/// Returns `true` if a missing or outdated copy may be waiting for bandwidth, because its application has
+/// ASSURED channels. The real cause is not verified; invariant I7 is checked instead.
 fn waits_for_links(app: &App, service: &ServiceSpec, copies: &[(usize, Token, u64, State)]) -> bool {
     let serves =
         matches!(copies, [(_, _, generation, State::Ready)] if *generation < service.spec.generation);

@@ -1,4 +1,4 @@
-//! Whoever plans moves: the search for what runs on drained nodes, and somebody who has not thought about it at all.
+//! Plans of moves for leads: evacuation of drained nodes, and random plans that may be infeasible.
 
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::lead::{Lead, LeadNote, LeadOutput, Preemption, Transfer, TransferError};
@@ -9,11 +9,11 @@ use codeco_protocol::units::BootTime;
 use crate::engine::invariant::Violation;
 use crate::schedules::world::World;
 
-/// Most moves of a plan.
+/// Maximum moves in a random plan.
 const MOST: usize = 4;
 
 impl World {
-    /// A lead that waits for a plan gets one.
+    /// Gives an evacuation plan to a lead that asks for one.
     pub(crate) fn plan_for_drained_nodes(&mut self, node: usize) -> Result<(), Violation> {
         let now = self.read_clock(node);
         let lead = self.electors[node].elector.as_ref().filter(|elector| elector.leads(now));
@@ -29,7 +29,7 @@ impl World {
         })
     }
 
-    /// Replicas are to go anywhere, or to give way to nobody: what is not possible must not happen.
+    /// Gives a lead a random plan of moves or preemptions. The lead must not execute infeasible steps.
     pub(crate) fn plan_anything(&mut self) -> Result<(), Violation> {
         let cluster = self.rng.usize(0..self.clusters.len());
         let Some((node, _)) = self.lead_of(cluster) else { return Ok(()) };

@@ -1,8 +1,8 @@
-//! The network: loses, repeats, holds up and cuts, message by message.
+//! The simulated network of schedules, which loses, repeats and delays individual messages and cuts links.
 
 use std::collections::BTreeSet;
 
-/// What a seed's network is like while faults last.
+/// The network's fault rates for one seed, during the fault phase.
 #[derive(Debug, Clone, Copy)]
 struct Weather {
     loss: f64,
@@ -17,10 +17,10 @@ pub(crate) struct Network {
     cuts: BTreeSet<(usize, usize)>,
 }
 
-/// What becomes of one message.
+/// The network's treatment of one message.
 #[derive(Debug, Default)]
 pub(crate) struct Fate {
-    /// Delays after which copies arrive.
+    /// The delay of each delivery: none if the message is lost, several if it is repeated.
     pub(crate) arrivals: Vec<u64>,
     pub(crate) cut: bool,
     pub(crate) held_up: bool,
@@ -37,7 +37,7 @@ impl Network {
         Self { weather, cuts: BTreeSet::new() }
     }
 
-    /// From now on messages arrive once and soon.
+    /// Ends the faults: from now on every message arrives once and promptly.
     pub(crate) fn clear_up(&mut self) {
         self.weather = Weather { loss: 0.0, repeat: 0.0, hold_up: 0.0, delay_max: 20_000 };
         self.cuts.clear();
@@ -55,7 +55,7 @@ impl Network {
         self.cuts.contains(&(from, to))
     }
 
-    /// What becomes of a message between two machines.
+    /// Draws the deliveries of a message between two machines.
     pub(crate) fn fate(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> Fate {
         let mut fate = Fate::default();
         if from == to {

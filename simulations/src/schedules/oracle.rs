@@ -1,4 +1,4 @@
-//! What is true over all hosts, and the invariants that compare it with what a host does.
+//! Ground truth over all hosts, and the invariant checks that compare each host's actions with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,45 +18,48 @@ use crate::schedules::chores::Chore;
 use crate::schedules::hosts::NodeHost;
 use crate::schedules::world::World;
 
-/// The home's decisions as written to its disk, and where replicas were placed.
+/// The home's journalled decisions, and the placement history of replicas.
 #[derive(Debug, Default)]
 pub(crate) struct Oracle {
     recalled: BTreeSet<(ReplicaId, MandateId)>,
-    /// Those asked back because nobody wanted the replica then.
+    /// Mandates that were recalled because the replica was no longer wanted.
     unwanted: BTreeSet<(ReplicaId, MandateId)>,
-    /// Each by itself: that of a lost cluster may come back after later ones.
+    /// Mandates handed back. They are tracked individually, because a lost cluster's mandate may come back
+    /// after later ones.
     returned: BTreeSet<(ReplicaId, MandateId)>,
-    /// Mandates of clusters that were declared lost, and with them what their copies had left.
+    /// Mandates of clusters that were declared lost. The checkpoints of their copies are lost too.
     lost: BTreeSet<(ReplicaId, MandateId)>,
     newest: BTreeMap<ReplicaId, MandateId>,
     given_up: BTreeMap<ReplicaId, MandateId>,
     generations: BTreeMap<(AppUid, ServiceName), u64>,
     deleting: BTreeSet<AppUid>,
     removed: BTreeSet<AppUid>,
-    /// Mandates that a deletion has not waited for, until their cluster has handed them back.
+    /// Mandates that a deletion did not wait for. They stay here until their cluster hands them back.
     written_off: BTreeSet<(ReplicaId, MandateId)>,
-    /// Generation of every promise ever written.
+    /// The generation of every commit ever journalled.
     promised: BTreeMap<(ReplicaId, Token), u64>,
-    /// What leads have ordered to stop, for good reason.
+    /// Copies that a lead has ordered to stop, with a valid reason.
     ordered: BTreeSet<(ReplicaId, Token)>,
     last_place: BTreeMap<ReplicaId, (usize, NodeName)>,
-    /// Copies wanted of each service, and how many a change may take away.
+    /// The desired replicas of each service, and the number that a rollout may make unavailable.
     wanted: BTreeMap<(AppUid, ServiceName), (u32, u32)>,
-    /// Copies that a lead has decided to stop, and whether it knew then that they serve. The order leaves later.
+    /// Copies that a lead has decided to stop, each with `true` if the lead knew it to be serving. The order
+    /// is sent later.
     closing: BTreeMap<(ReplicaId, Token), bool>,
-    /// Replicas that leads have stopped on purpose while they served, and that do not serve again yet.
+    /// Replicas that a lead stopped on purpose while they were serving, and that are not serving again yet.
     taken_away: BTreeSet<ReplicaId>,
-    /// Copies that were to give way to somebody.
+    /// Copies that were chosen for preemption.
     pub(crate) preempted: BTreeSet<(ReplicaId, Token)>,
-    /// The copy that ran last, of replicas that may run once only.
+    /// The copy that ran last, for each `fence` replica.
     ran: BTreeMap<ReplicaId, Token>,
-    /// What copies have left that leads have written down.
+    /// Checkpoint references that leads have journalled.
     noted: BTreeSet<(ReplicaId, String)>,
-    /// The last copy of which a lead has said that it has this for good.
+    /// For each replica, the last copy whose checkpoint a lead has acknowledged as permanently stored.
     taken: BTreeMap<ReplicaId, Token>,
-    /// The same when each copy was first committed: what is taken later is for those after it.
+    /// The value of `taken` when each copy was first committed. Checkpoints acknowledged later are for its
+    /// successors.
     heard: BTreeMap<(ReplicaId, Token), Option<Token>>,
-    /// Copies by what they leave.
+    /// The copy that writes each checkpoint reference.
     heirs: BTreeMap<(ReplicaId, String), Token>,
 }
 
@@ -69,7 +72,7 @@ impl Oracle {
                     let budget = (service.replicas, service.max_unavailable);
                     self.wanted.insert((*app, service.name.clone()), budget);
                 }
-                // A replica that its owner has scaled away is a new one if it is wanted again.
+                // A replica that was scaled away counts as a new one if it is wanted again.
                 let taken_away = std::mem::take(&mut self.taken_away);
                 self.taken_away = taken_away.into_iter().filter(|replica| self.wants(replica)).collect();
                 let scaled_away: Vec<_> =
@@ -111,14 +114,14 @@ impl Oracle {
             HomeRecord::HandedBack { replica, mandate } => {
                 self.written_off.remove(&(replica.clone(), *mandate));
                 self.returned.insert((replica.clone(), *mandate));
-                // A snapshot may bring its copy back.
+                // A restored snapshot may bring this mandate's copy back.
                 self.unwanted.insert((replica.clone(), *mandate));
             }
             _ => {}
         }
     }
 
-    /// A home without keepers goes by the budgets of its backup (docs/restore.md).
+    /// Resets the rollout budgets to those of a backup, which a home without keepers uses (docs/restore.md).
     pub(crate) fn take_budgets_from(&mut self, backup: &[HomeRecord]) {
         for record in backup {
             let HomeRecord::Applied { app, spec, .. } = record else { continue };
@@ -133,7 +136,7 @@ impl Oracle {
         !self.deleting.contains(&replica.app) && wanted.is_some_and(|(replicas, _)| replica.index < *replicas)
     }
 
-    /// What a lead has decided in the step it has just taken.
+    /// Records a lead's decisions after a step.
     pub(crate) fn decided(&mut self, lead: &Lead) {
         for (replica, m) in lead.mandates() {
             match m.stage {
@@ -148,13 +151,14 @@ impl Oracle {
         }
     }
 
-    /// A copy of a replica is ready.
+    /// Records that a copy of a replica is ready.
     pub(crate) fn serves(&mut self, replica: &ReplicaId) {
         self.taken_away.remove(replica);
     }
 
-    /// A lead has written down what a copy has left: its token. A late reference is not promised to the next copy, even if
-    /// an earlier lead had it in time and fell before a majority stored it.
+    /// Records that a lead has journalled a copy's checkpoint, whose reference is the copy's token. A late
+    /// reference is not promised to the next copy, even if an earlier lead had it in time but failed before a
+    /// majority stored it.
     pub(crate) fn noted(&mut self, replica: &ReplicaId, left: &str, next: Option<Token>) {
         let reference = (replica.clone(), left.to_owned());
         if next.is_none() {
@@ -164,23 +168,23 @@ impl Oracle {
         }
     }
 
-    /// A lead says that it has what `token` has left, or that nobody wants it.
+    /// Records a lead's `Taken`: it has stored the checkpoint of `token`, or the checkpoint is not needed.
     pub(crate) fn taken(&mut self, replica: &ReplicaId, token: Token) {
         if self.noted.contains(&(replica.clone(), token.to_string())) {
-            // An older one may ask again.
+            // An older copy may ask again, so keep the maximum.
             let last = self.taken.entry(replica.clone()).or_insert(token);
             *last = token.max(*last);
         }
     }
 
-    /// A lead sends somebody the specification of a copy, with what it knows to be left.
+    /// Records that a lead sends `Commit` for a copy, with the latest checkpoint that it knows.
     pub(crate) fn committed(&mut self, replica: &ReplicaId, token: Token) {
         let taken =
             self.taken.get(replica).copied().filter(|by| !self.lost.contains(&(replica.clone(), by.mandate)));
         self.heard.entry((replica.clone(), token)).or_insert(taken);
     }
 
-    /// A copy that may run once only starts, and was told this of those before it.
+    /// Checks the checkpoint that a starting `fence` copy received from its predecessors.
     pub(crate) fn told(
         &mut self,
         replica: &ReplicaId,
@@ -201,13 +205,13 @@ impl Oracle {
         })
     }
 
-    /// A lead gives a mandate back.
+    /// Records that a lead hands a mandate back.
     pub(crate) fn lead_gave_up(&mut self, replica: &ReplicaId, mandate: MandateId) {
         let known = self.given_up.entry(replica.clone()).or_default();
         *known = (*known).max(mandate);
     }
 
-    /// Whether a placement is on another node, and in another cluster, than the last.
+    /// Records a placement. Returns two flags: the node changed, and the cluster changed.
     pub(crate) fn placed(&mut self, replica: &ReplicaId, cluster: usize, node: &NodeName) -> (bool, bool) {
         let last = self.last_place.insert(replica.clone(), (cluster, node.clone()));
         last.map_or((false, false), |last| (last.1 != *node, last.0 != cluster))
@@ -217,10 +221,11 @@ impl Oracle {
         self.returned.contains(&(replica.clone(), mandate))
     }
 
-    /// Whether something newer than the promise of `token` was decided: by the home, or by the lead that gave it up.
+    /// Returns `true` if a decision newer than the commit of `token` exists: by the home, or by the lead that
+    /// handed the mandate back.
     fn has_newer_decision(&self, replica: &ReplicaId, token: Token) -> bool {
         let Some(generation) = self.promised.get(&(replica.clone(), token)) else {
-            // Never promised: nothing runs that could be stopped.
+            // The copy was never committed, so there is nothing to stop.
             return true;
         };
         let newest = self.generations.get(&(replica.app, replica.service.clone()));
@@ -239,7 +244,8 @@ fn fenced_copies<'a>(host: &'a NodeHost, replica: &'a ReplicaId) -> impl Iterato
         .map(|process| process.workload.token)
 }
 
-/// Copies are counted by name. One that needs no lease counts where its lead has turned it into the `fenced` one.
+/// Returns `true` if `other` must not run alongside `fenced`. Copies are matched by name. A copy without a
+/// lease counts only if its lead has replaced it by the `fenced` one.
 fn excludes(fenced: &Workload, other: &Workload) -> bool {
     let name = |run: &Workload| (run.spec.app.clone(), run.replica.service.clone(), run.replica.index);
     let mandate = |run: &Workload| (run.replica.app, run.token.mandate);
@@ -248,7 +254,8 @@ fn excludes(fenced: &Workload, other: &Workload) -> bool {
 }
 
 impl World {
-    /// A process has begun to run: I2, and nothing that went back.
+    /// Checks a copy that has just started: I2, and that its mandate was not handed back nor its application
+    /// removed.
     pub(crate) fn check_started(
         &self,
         node: usize,
@@ -292,8 +299,9 @@ impl World {
     ) -> Result<(), Violation> {
         let LedgerRecord::Committed { replica, token, spec } = record else { return Ok(()) };
         let known = self.oracle.promised.insert((replica.clone(), *token), spec.generation);
-        // A node that lost its journal writes down again what it still runs; only new promises count.
-        // A site from a snapshot, or one that was declared lost, runs what needs no lease until its home has heard of that.
+        // A node that lost its journal records its running copies again. Only new commits count.
+        // A site that was restored from a snapshot or declared lost runs `autonomous` copies until its home
+        // learns of them.
         let is_unheard = self.chores.kind == Some(Chore::SiteSnapshot)
             || self.oracle.written_off.contains(&(replica.clone(), token.mandate));
         let may_return =
@@ -307,7 +315,7 @@ impl World {
         })
     }
 
-    /// What comes back to the home must not run.
+    /// Checks that no copy runs under a mandate that was handed back to the home.
     pub(crate) fn check_home_record(&self, record: &HomeRecord) -> Result<(), Violation> {
         let HomeRecord::HandedBack { replica, mandate } = record else { return Ok(()) };
         for host in &self.nodes {
@@ -322,7 +330,8 @@ impl World {
         Ok(())
     }
 
-    /// I6: a lead stops what runs only for a newer decision: the home's, or its own newer placement.
+    /// I6: a lead stops a running copy only because of a newer decision of the home, or its own newer
+    /// placement.
     pub(crate) fn check_lead_orders(
         &mut self,
         node: usize,
@@ -364,8 +373,7 @@ impl World {
         Ok(())
     }
 
-    /// A lead that stops a copy of which it knows that it serves, and the only one, takes no more away than the budget
-    /// of its service allows.
+    /// Checks the service's rollout budget when a lead knowingly stops the only serving copy of a replica.
     fn check_budget(&mut self, node: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
         let lead = self.electors[node].elector.as_ref().map(Elector::lead);
         let mandate = lead.and_then(|lead| lead.mandates().find(|(id, _)| *id == replica)).map(|(_, m)| m);
@@ -399,7 +407,7 @@ impl World {
         })
     }
 
-    /// I6: a node stops what runs only by order, or if its journal says that it must not run.
+    /// I6: a node stops a running copy only on a lead's order, or if its journal forbids the copy.
     pub(crate) fn check_stop(&self, node: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
         let host = &self.nodes[node];
         let runs =

@@ -1,4 +1,5 @@
-//! A second home beside the first: it keeps copies, and may be given applications of the same names. It never fails itself.
+//! A second home beside the first. It keeps backups and may be given applications with the same names. It
+//! never fails.
 
 use codeco_placement::home::{Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, Others};
 use codeco_protocol::ids::{AppUid, MemberId};
@@ -10,9 +11,10 @@ use crate::schedules::chores::Chore;
 use crate::schedules::hosts::member;
 use crate::schedules::world::World;
 
-/// Span for which two homes of one name do not hear each other.
+/// Time for which the two homes get no gossip about each other after both have the same applications.
 const DEAF_FOR: u64 = 5_000_000;
-/// Longest delay of a site after a restore: beyond the home's wait for keepers, within its roll call.
+/// Longest delay of a site after a restore: longer than the home's wait for keepers, shorter than its roll
+/// call.
 const LATE_BY_MAX: u64 = 20_000_000;
 
 #[derive(Debug)]
@@ -20,7 +22,7 @@ pub(crate) struct Peer {
     pub(crate) id: MemberId,
     pub(crate) home: Home,
     deaf_until: u64,
-    /// Applications and generations that the first home had before it went back.
+    /// The applications and generations that the first home had before it was restored.
     accepted: Option<Vec<(AppUid, u64)>>,
 }
 
@@ -28,7 +30,7 @@ fn accepted_by(home: &Home) -> Vec<(AppUid, u64)> {
     home.apps().map(|(uid, app)| (uid, app.generation)).collect()
 }
 
-/// A home as gossip tells of it.
+/// Returns a home's state as gossip would report it.
 fn heard_of(id: MemberId, home: &Home) -> Others {
     let claims = home.apps().map(|(uid, app)| {
         let (namespace, name) = (app.spec.context.namespace.clone(), app.spec.context.name.clone());
@@ -39,7 +41,7 @@ fn heard_of(id: MemberId, home: &Home) -> Others {
 }
 
 impl World {
-    /// The wall clock of all machines: some day after the origin of epochs.
+    /// Returns the wall clock of all machines, which starts about a day after the origin of epochs.
     pub(crate) fn wall(&self) -> WallTime {
         WallTime(ORIGIN.0 + 100_000_000 + self.now / 1_000)
     }
@@ -70,7 +72,7 @@ impl World {
         }
     }
 
-    /// The peer hears of the clusters, and both homes of each other.
+    /// Feeds the clusters' facts to the second home, and each home's state to the other.
     pub(crate) fn gossip_with_peer(&mut self, clusters: &[ClusterFacts]) -> Result<(), Violation> {
         let (Some(peer), Some(home)) = (&self.peer, &self.home.home) else { return Ok(()) };
         let (mut of_peer, mut of_home) = (heard_of(peer.id, &peer.home), heard_of(self.home.config.id, home));
@@ -83,7 +85,7 @@ impl World {
         self.feed_home(HomeInput::Others(of_peer))
     }
 
-    /// Does the chore that waits for a fleet at rest; `false` if there is none.
+    /// Performs the chore that waits for a converged fleet. Returns `false` if there is none.
     pub(crate) fn chore_at_rest(&mut self) -> Result<bool, Violation> {
         let (now, wall) = (self.read_clock(self.home_machine()), self.wall());
         let (Some(kind), Some(peer), Some(home)) = (self.chores.kind.take(), &mut self.peer, &self.home.home)
@@ -118,7 +120,7 @@ impl World {
         Ok(true)
     }
 
-    /// One of the sites that the backup knows finds its home again later than the others.
+    /// Makes one of the sites in the backup reconnect to the home later than the others.
     fn delay_a_site(&mut self) {
         let restored = Home::recover(self.home.config.clone(), &self.home.disk);
         let cluster = self.nodes[self.rng.usize(..self.nodes.len())].cluster;
@@ -130,7 +132,8 @@ impl World {
         }
     }
 
-    /// The later home has given way, and the first one has just what it had accepted.
+    /// Describes a failure to converge, if any. The later home must have given way, and the first must have
+    /// exactly the applications it had accepted.
     pub(crate) fn homes_unsettled(&self) -> Option<String> {
         let (peer, has) = (self.peer.as_ref()?, accepted_by(self.home.home.as_ref()?));
         if let Some((uid, app)) = peer.home.apps().next() {

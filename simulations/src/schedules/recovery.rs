@@ -1,4 +1,4 @@
-//! Crashes and restarts: what the disk gives back is compared with what was told to others.
+//! Crashes and restarts. Recovered state is checked against the messages sent before the crash.
 
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, Written};
 use codeco_placement::home::{Home, HomeInput};
@@ -16,7 +16,7 @@ use crate::schedules::hosts::ElectorHost;
 use crate::schedules::world::World;
 
 impl World {
-    /// The agent dies. It comes back by itself.
+    /// Kills a node's agent and schedules its restart.
     pub(crate) fn crash_agent(&mut self, node: usize) -> Result<(), Violation> {
         if self.nodes[node].ledger.take().is_none() {
             return Ok(());
@@ -92,7 +92,7 @@ impl World {
         Ok(())
     }
 
-    /// The elector of a node dies, and with it the lead it may have been. It comes back by itself.
+    /// Kills a node's elector, including its lead if it leads, and schedules its restart.
     pub(crate) fn crash_elector(&mut self, node: usize) -> Result<(), Violation> {
         let now = self.read_clock(node);
         let Some(elector) = self.electors[node].elector.take() else { return Ok(()) };
@@ -144,7 +144,7 @@ impl World {
         let now = self.read_clock(node);
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
-        // Elections take no time here, so terms count in a finer unit than on a real machine.
+        // Elections take almost no time here, so terms use a finer time unit than on a real machine.
         self.electors[node].config.first_term = self.now / 10_000;
         let host = &mut self.electors[node];
         host.config.first_nonce = first_nonce;
@@ -157,7 +157,7 @@ impl World {
         self.feed_elector(node, ElectorInput::Tick)
     }
 
-    /// Whoever takes office knows what was promised in its cluster's name.
+    /// Checks that a new lead knows every mandate that earlier leads of its cluster accepted.
     pub(crate) fn check_succession(&mut self, node: usize) -> Result<(), Violation> {
         let cluster = self.nodes[node].cluster;
         let Some(elector) = &self.electors[node].elector else { return Ok(()) };
@@ -226,7 +226,7 @@ impl World {
         self.feed_home(HomeInput::Tick)
     }
 
-    /// Outside of crashes: the live core's snapshot stands for all that is on its disk.
+    /// Checks, without a crash, that each live core's snapshot is equivalent to its journal.
     pub(crate) fn compare_snapshots(&mut self) -> Result<(), Violation> {
         let fresh = Incarnation(1);
         for host in &self.nodes {

@@ -1,4 +1,4 @@
-//! One schedule from begin to end.
+//! Runs one schedule from start to end.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -9,48 +9,49 @@ use crate::schedules::counts::Counts;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
-/// Span within which everything must have converged once faults have stopped. Messages on their way, processes that
-/// come back, waiting out, and pauses after a refusal add up to less.
+/// The time within which everything must converge after faults stop. It exceeds the sum of message delays,
+/// restarts, waiting out and back-off after a refusal.
 const CONVERGES_WITHIN: u64 = 60_000_000;
-/// A home that has lost a part of its past for good need not converge: it is watched for second copies for so long.
+/// A home that has permanently lost part of its journal need not converge. It is only watched for duplicate
+/// copies, for this long.
 const ALONE_FOR: u64 = 25_000_000;
-/// Time between looks.
+/// Interval between convergence checks.
 const LOOK: u64 = 500_000;
-/// How often in a row everything must be as it should.
+/// Number of consecutive checks that must pass.
 const LOOKS: u32 = 6;
 
-/// How a run without violation went.
+/// The result of a run without violations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outcome {
-    /// Of the event log and of all disks.
+    /// Digest of the event log and of all disks.
     pub digest: u64,
-    /// What happened.
+    /// Event counters.
     pub counts: Counts,
     /// Virtual time from the end of faults until everything had converged, in microseconds.
     pub converged_after_us: u64,
 }
 
-/// How a run failed.
+/// A failed run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("seed {seed}: {violation}\nlast events:\n{}\nreplay: codeco simulate schedules --seed {seed} --trace", .tail.join("\n"))]
 pub struct Failure {
-    /// Which run.
+    /// The run's seed.
     pub seed: u64,
-    /// What was broken.
+    /// The violated invariant.
     pub violation: Violation,
     /// The last lines of the event log.
     pub tail: Vec<String>,
 }
 
-/// Plays the schedule of `seed`. With `trace`, every event is printed.
+/// Runs the schedule of `seed`. With `trace`, every event is printed.
 ///
 /// # Errors
-/// [`Failure`] with the invariant that was broken and the last events.
+/// [`Failure`] with the violated invariant and the last events.
 pub fn run(seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
     run_with(seed, EventLog::new(trace))
 }
 
-/// As [`run`], but faster: only a schedule that fails is played with the text of its events, in a second go.
+/// Like [`run`], but faster because it formats no log text. A failing schedule is run again with the text.
 pub(crate) fn search(seed: u64) -> Result<Outcome, Box<Failure>> {
     run_with(seed, EventLog::without_text()).map_err(|failure| run(seed, false).err().unwrap_or(failure))
 }

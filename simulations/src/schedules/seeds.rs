@@ -1,4 +1,4 @@
-//! Many schedules, on several threads.
+//! Runs many schedules on several threads.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,12 +8,12 @@ use crate::engine::seeds::run_all;
 use crate::schedules::counts::Counts;
 use crate::schedules::schedule::{Failure, search};
 
-/// What many schedules came to.
+/// Aggregated results of many schedules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// Sums.
+    /// Event counters, summed over all schedules.
     pub counts: Counts,
-    /// Of the digests of all seeds in order: the same whatever the number of threads.
+    /// Digest of all run digests in seed order, independent of the number of threads.
     pub digest: u64,
     /// Longest time to converge, in microseconds of virtual time, and the seed that took it.
     pub slowest: (u64, u64),

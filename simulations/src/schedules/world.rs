@@ -1,4 +1,4 @@
-//! The world of one schedule, and what each event does to it.
+//! The world of one schedule, and its event dispatch.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ use crate::schedules::network::Network;
 use crate::schedules::oracle::Oracle;
 use crate::schedules::peer::Peer;
 
-/// Age from which a summary no longer shows that its lead can be reached.
+/// The age at which a summary no longer shows that its lead is reachable.
 const SUMMARY_AGE_MAX: u64 = 3_000_000;
 
 pub(crate) struct World {
@@ -41,14 +41,14 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) clocks: Vec<Clock>,
     pub(crate) nodes: Vec<NodeHost>,
-    /// One for each node, in the same order.
+    /// One elector for each node, in the same order.
     pub(crate) electors: Vec<ElectorHost>,
     pub(crate) clusters: Vec<ClusterHost>,
     pub(crate) home: HomeHost,
     pub(crate) users: Users,
     pub(crate) oracle: Oracle,
     pub(crate) counts: Counts,
-    /// Whether faults still happen.
+    /// True during the fault phase.
     pub(crate) stormy: bool,
     pub(crate) disk_losses_left: u32,
     pub(crate) chores: Chores,
@@ -69,7 +69,7 @@ impl World {
                 told: std::collections::BTreeSet::new(),
                 last_lead: None,
             });
-            // Some clusters are quick to replace a voter that is silent.
+            // Some clusters replace a silent voter quickly.
             let lost_after = if rng.bool() { Micros::from_secs(6) } else { Micros::from_secs(90) };
             for at in 0..rng.u32(2..=4) {
                 let number = 0x10 * (cluster + 1) + at;
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// Puts the first events on the queue.
+    /// Queues the initial events.
     pub(crate) fn begin(&mut self, faults_end: u64) {
         for node in 0..self.nodes.len() {
             let span = self.rng.u64(0..500_000);
@@ -136,7 +136,7 @@ impl World {
         self.queue.push(self.now + span, Box::new(event));
     }
 
-    /// The machine of the home: the last one.
+    /// Returns the home's machine, which is the last one.
     pub(crate) fn home_machine(&self) -> usize {
         self.nodes.len()
     }
@@ -166,7 +166,7 @@ impl World {
         self.nodes.get(machine).map_or(self.home.config.id, |node| node.config.id)
     }
 
-    /// Lets one event happen.
+    /// Handles one event.
     pub(crate) fn handle(&mut self, event: Event) -> Result<(), Violation> {
         self.counts.events += 1;
         match event {
@@ -294,7 +294,8 @@ impl World {
         self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact })
     }
 
-    /// The lease the guard knows of may have ended; it acts within the margin that leases allow for.
+    /// Checks whether the guard's lease has expired. If so, schedules the kill within the margin that leases
+    /// allow for.
     fn guard_fires(&mut self, node: usize, boot: u64) -> Result<(), Violation> {
         let now = self.read_clock(node);
         if self.nodes[node].boot == boot && !self.nodes[node].runtime.lease_holds(now) {
@@ -317,7 +318,7 @@ impl World {
         Ok(())
     }
 
-    /// A lead condenses its cluster, as gossip would carry it to the home.
+    /// Sends a lead's summary of its cluster to the home, in place of gossip.
     fn summarize(&mut self, node: usize) -> Result<(), Violation> {
         self.after(500_000, Event::Summarize { node });
         self.plan_for_drained_nodes(node)?;
@@ -362,7 +363,7 @@ impl World {
         self.look_around()
     }
 
-    /// A lead says that it leads, as gossip would carry it to the nodes of its cluster.
+    /// Announces a lead to the nodes of its cluster, in place of gossip.
     fn announce(&mut self, node: usize) -> Result<(), Violation> {
         self.after(200_000, Event::Announce { node });
         let now = self.read_clock(node);
@@ -393,7 +394,7 @@ impl World {
         Ok(())
     }
 
-    /// The elector that leads a cluster now, and its lead.
+    /// Returns the node that currently leads a cluster, and its lead.
     pub(crate) fn lead_of(&self, cluster: usize) -> Option<(usize, &Lead)> {
         let of_cluster = (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster);
         let leading = of_cluster.filter_map(|node| {

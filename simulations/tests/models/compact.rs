@@ -1,5 +1,5 @@
-//! The product's rules, stored in few bytes. Each is rebuilt before a step and packed after it; nothing is decided
-//! here.
+//! Compact encodings of the production rules' state. Each is unpacked before a step and packed after it; no
+//! decision is made here.
 
 use codeco_placement::attempt::Stage;
 use codeco_placement::mandate::MandateRule;
@@ -10,7 +10,7 @@ use codeco_protocol::token::Term;
 
 use crate::message::{Order, Try, node_id, small, term};
 
-/// A [`Slot`].
+/// A packed [`Slot`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct PackedSlot {
     pub(crate) held: Option<(Try, HeldPhase)>,
@@ -18,7 +18,7 @@ pub(crate) struct PackedSlot {
 }
 
 impl PackedSlot {
-    /// Lets the real rule do `step`.
+    /// Runs `step` on the real rule.
     pub(crate) fn with<R>(&mut self, step: impl FnOnce(&mut Slot) -> R) -> R {
         let mut slot = Slot {
             held: self.held.map(|(what, phase)| (what.token(), phase)),
@@ -31,7 +31,7 @@ impl PackedSlot {
     }
 }
 
-/// A [`Stage`].
+/// A packed [`Stage`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) enum PackedStage {
     #[default]
@@ -71,7 +71,7 @@ impl PackedStage {
     }
 }
 
-/// How a lead stands with one node in a [`Takeover`].
+/// The status of one node in a lead's [`Takeover`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Heard {
     Silent,
@@ -79,14 +79,14 @@ enum Heard {
     Reported,
 }
 
-/// A [`Takeover`] of the two nodes.
+/// A packed [`Takeover`] of the two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct PackedTakeover([Heard; 2]);
 
 impl PackedTakeover {
-    /// None of the two has been heard.
+    /// Neither node has reported.
     pub(crate) const BEGUN: Self = Self([Heard::Silent; 2]);
-    /// Nothing is owed.
+    /// Both nodes have reported.
     pub(crate) const DONE: Self = Self([Heard::Reported; 2]);
 
     pub(crate) fn get(self) -> Takeover {
@@ -120,7 +120,7 @@ impl PackedTakeover {
     }
 }
 
-/// A [`MandateRule`].
+/// A packed [`MandateRule`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct PackedMandate {
     offered_to: Option<u8>,
@@ -141,7 +141,7 @@ impl PackedMandate {
     }
 }
 
-/// Lets a rule raise a node's term.
+/// Runs a rule that may raise a node's term.
 pub(crate) fn with_term<R>(number: &mut u8, step: impl FnOnce(&mut Term) -> R) -> R {
     let mut raised = term(*number);
     let result = step(&mut raised);

@@ -1,38 +1,40 @@
-//! How long a cluster may be silent before its home gives a replica away: discrete time, clocks of unequal rate, messages
-//! of any delay, a lead that dies and one that follows it.
+//! Model of how long a cluster may be silent before its home gives a replica away. It has discrete time,
+//! clocks of unequal rate, arbitrary message delays, and a lead that dies and is succeeded.
 //!
-//! The lead keeps the replica's node in a lease for as long as the home counts as heard. Whoever follows it may do so only
-//! once it has been answered itself. The lease that a dead lead has left runs on for its length.
+//! The lead renews the lease of the replica's node for as long as its contact with the home is valid. A
+//! successor may do so only after the home has answered the successor itself. The last lease of a dead lead
+//! runs to its end.
 
 use codeco_placement::contact::{ClusterContact, HomeContact, Patience};
 use codeco_protocol::units::{BootTime, Micros};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-/// In ticks: what the application allows, and what a node's lease lasts.
+/// The silence that the application allows, and the length of a node's lease, in ticks.
 const LIMIT: Micros = Micros(3);
 const LEASE: u64 = 2;
-/// A clock that is slow misses one tick in four.
+/// A slow clock misses one tick in four.
 const PATIENCE: Patience = Patience { drift_ppm: 250_000, margin: Micros(1) };
 const TICKS_PER_LAG: u64 = 4;
-/// The lease of a node, with drift, and a tick until the lead acts.
+/// A node's lease, plus drift, plus one tick until the lead acts.
 const ALLOWANCE: Micros = Micros(LEASE + 1 + 1);
 const ASKS_MAX: u64 = 2;
 
-/// Ticks searched in the first tier: enough for a lead to die, another to follow, and the home to give the replica away.
+/// Ticks searched in the first test tier: enough for a lead to die, another to follow, and the home to give
+/// the replica away.
 const SHORT: u64 = 11;
 /// Ticks searched in the full tier.
 const LONG: u64 = 13;
 
-/// One rule broken, around the real counts.
+/// A deliberately broken rule, applied around the real timers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Weakness {
     /// The cluster counts from the arrival of the answer.
     CountedFromReceipt,
-    /// The home waits for the limit and no longer.
+    /// The home waits only for the limit, without the allowance.
     AllowanceForgotten,
-    /// A new lead takes the home for just heard.
+    /// A new lead assumes that the home has just answered.
     SuccessorAssumes,
-    /// An answer does not say that the mandate was given away.
+    /// An answer does not report that the mandate was given away.
     LossNotTold,
 }
 
@@ -45,17 +47,17 @@ struct Contacts {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct State {
     now: u64,
-    /// How far the cluster's clocks are behind, and for how long they have been right since.
+    /// The lag of the cluster's clocks, and the ticks since they last missed one.
     lag: u64,
     since_lag: u64,
     contact: ClusterContact,
     leads: u64,
     alive: bool,
     asked: u64,
-    /// Questions answered, and whether the replica was given away by then.
+    /// Answered requests: the nonce, and whether the replica had been given away by then.
     answers: Vec<(u64, bool)>,
     void: bool,
-    /// Until when the node may run it, by its own clock.
+    /// The end of the node's lease, by its own clock.
     leased: u64,
     home: HomeContact,
     given_away: bool,

@@ -1,8 +1,9 @@
-//! Who leads: three voters, of which two stand and the third only votes and stores, as a witness does.
+//! Model of leader election: three voters, of which two run for election. The third is a witness that only
+//! votes and stores.
 //!
-//! A message may arrive at any later time, any number of times, or never. Voters restart, one may lose its disk. Time
-//! is discrete and short; that clocks differ in rate is searched in [`crate::lease`], that electorates change one
-//! voter at a time beside the rule itself.
+//! A message may arrive at any later time, any number of times, or never. Voters restart, and one may lose
+//! its disk. Time is discrete and short. Clock drift is checked in [`crate::lease`], and one-at-a-time
+//! changes of the electorate are checked next to that rule.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ const LEASE: LeaseConfig = LeaseConfig { duration: Micros(2), drift_ppm: 0, marg
 const VOTERS: [usize; 3] = [0, 1, 2];
 const CANDIDATES: [usize; 2] = [0, 1];
 
-/// How far the search goes.
+/// The bounds of the search.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ElectionBounds {
     pub(crate) horizon: u64,
@@ -28,7 +29,7 @@ pub(crate) struct ElectionBounds {
     pub(crate) disk_loss: bool,
 }
 
-/// One rule broken, around the real ones.
+/// A deliberately broken rule, applied around the real ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ElectionWeakness {
     /// A voter that restarts votes at once.
@@ -41,14 +42,14 @@ pub(crate) enum ElectionWeakness {
     LostDiskStillVotes,
 }
 
-/// The model.
+/// The election model.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Elections {
     pub(crate) bounds: ElectionBounds,
     pub(crate) weakness: Option<ElectionWeakness>,
 }
 
-/// What travels.
+/// A message between voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Letter {
     Ask { to: usize, term: Term, nonce: u64, last: Position },
@@ -62,14 +63,14 @@ struct Agent {
     ballot: Ballot,
     /// One bit for the record of each term.
     records: u8,
-    /// What the snapshot of the present office contained.
+    /// The records in the snapshot of this agent's current leadership.
     snapshot: u8,
     office: Option<Office>,
     renewed: u8,
     gone: bool,
 }
 
-/// Everything at one moment.
+/// The global state of the model.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct ElectionState {
     now: u64,
@@ -77,11 +78,11 @@ pub(crate) struct ElectionState {
     letters: BTreeSet<Letter>,
     restarts: u8,
     disk_lost: bool,
-    /// Every record that had effects.
+    /// The committed records: all those that have had effects.
     committed: u8,
 }
 
-/// What happens next.
+/// A transition of the model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ElectionAction {
     Tick,
@@ -179,7 +180,7 @@ impl Elections {
                 let Some(office) = &mut state.agents[owner(term)].office else { return };
                 if office.term() == term {
                     let nonce = match self.weakness {
-                        // As if it had been asked for only now.
+                        // As if the vote had been requested only now.
                         Some(ElectionWeakness::CountedFromReceipt) => office.ask(now, voter(from)),
                         _ => nonce,
                     };
@@ -218,7 +219,7 @@ impl Elections {
             ElectionAction::Tick => state.now += 1,
             ElectionAction::Stands(at) => {
                 let term = state.agents[at].ballot.promised().next_for(voter(at).member);
-                // Another life, other nonces.
+                // Each life uses different nonces.
                 let life = u64::from(state.restarts) + u64::from(state.disk_lost);
                 let nonce = term.number * 100 + life * 10;
                 state.agents[at].office = Some(Office::new(term, electorate(), nonce));
@@ -259,7 +260,7 @@ impl Elections {
                 agent.office = None;
                 agent.records = 0;
                 agent.ballot = Ballot::admitted();
-                // Its new life is another voter, which is none as long as nobody admits it.
+                // The new incarnation is a different voter, and does not vote until it is admitted.
                 agent.gone = self.weakness != Some(ElectionWeakness::LostDiskStillVotes);
             }
             ElectionAction::Arrives(letter) => self.arrives(&mut state, letter),
@@ -267,7 +268,7 @@ impl Elections {
         state
     }
 
-    /// What a found path tells.
+    /// Formats a counterexample as numbered actions.
     pub(crate) fn told(&self, path: stateright::Path<ElectionState, ElectionAction>) -> String {
         (1..).zip(path.into_actions()).map(|(number, action)| format!("  {number}. {action:?}\n")).collect()
     }
@@ -302,7 +303,7 @@ impl Model for Elections {
             let next = agent.ballot.promised().next_for(voter(at).member);
             let may_stand = agent.ballot.would_grant(state.clock(), next, agent.ballot.last()).is_ok()
                 && next.number <= 2;
-            // The first term is n0's: which of two equals begins makes no difference.
+            // By symmetry, the first term always belongs to n0.
             let in_turn = next.number == 2 || at == 0;
             if !agent.gone && !state.leads(at) && may_stand && in_turn {
                 actions.push(ElectionAction::Stands(at));

@@ -1,46 +1,48 @@
-//! How long a lease is waited out: one node, discrete time, clocks of unequal rate, messages and pauses of any length.
+//! Model of how long a lease is waited out: one node, discrete time, clocks of unequal rate, and arbitrary
+//! message delays and pauses.
 //!
-//! A lead grants a lease and later places the replica elsewhere, or its successor does, once the node's lease has
-//! surely ended by the lead's own count. The node's workload is killed as late as is allowed: a margin after the
-//! lease has ended by the node's clock, which runs as slow as is allowed.
+//! A lead grants a lease. Later that lead or its successor places the replica elsewhere, once the node's
+//! lease has surely ended by the lead's own clock. The node's workload is killed as late as allowed: one
+//! margin after the lease ends on the node's clock, which runs as slowly as allowed.
 
 use codeco_placement::lease::{LeadLease, LeaseConfig, NodeLease};
 use codeco_protocol::units::{BootTime, Micros};
 use stateright::{Model, Property};
 
-/// The true configuration, in ticks: four long, one tick of drift in that time, one of margin.
+/// The correct configuration, in ticks: a duration of four, one tick of drift in that time, and a margin of
+/// one.
 pub(crate) const CONFIG: LeaseConfig =
     LeaseConfig { duration: Micros(4), drift_ppm: 250_000, margin: Micros(1) };
 /// Node ticks between two ticks that its clock misses.
 const TICKS_PER_LAG: u64 = 1_000_000 / CONFIG.drift_ppm;
 const FIRST_NONCE: u64 = 7;
 const ASKS_MAX: u64 = 2;
-/// When a lead that has a successor loses its own lease.
+/// The time at which a lead with a successor loses its own lease.
 const OFFICE_ENDS: u64 = 4;
 
-/// Who waits out the node.
+/// The lead that waits out the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Waiter {
-    /// The lead that granted.
+    /// The lead that granted the lease.
     SameLead,
-    /// The lead after it, from the moment it takes office.
+    /// The next lead, counting from its election.
     Successor,
 }
 
-/// One rule broken, around the real counts.
+/// A deliberately broken rule, applied around the real timers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaseWeakness {
     /// The node counts from the arrival of the grant.
     CountedFromReceipt,
-    /// The lead looks at its own lease, is paused, and grants without looking again.
+    /// The lead checks its own lease, is paused, and grants without checking again.
     CheckedBeforeTheReply,
     /// The lead grants more than the duration it waits for.
     LongerThanAgreed,
-    /// The lead does not note that it answered.
+    /// The lead does not record that it answered.
     AnswerNotNoted,
 }
 
-/// The model: `counted` is what the waiting lead believes of leases.
+/// The lease model. `counted` is the configuration that the waiting lead assumes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Leases {
     pub(crate) waiter: Waiter,
@@ -48,11 +50,11 @@ pub(crate) struct Leases {
     pub(crate) weakness: Option<LeaseWeakness>,
 }
 
-/// Everything at one moment.
+/// The global state of the model.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct LeaseState {
     pub(crate) now: u64,
-    /// How far the node's clock is behind, and how long it has been right since.
+    /// The lag of the node's clock, and the ticks since it last missed one.
     lag: u64,
     ticks_since_lag: u64,
     node: NodeLease,
@@ -61,7 +63,7 @@ pub(crate) struct LeaseState {
     asked: u64,
     granted: Vec<u64>,
     lead: LeadLease,
-    /// Whether the granting lead believes in its own lease (weakened), whatever the time.
+    /// True if the granting lead has checked its own lease and keeps trusting it (only with a weakened rule).
     checked: bool,
     pub(crate) placed_elsewhere: bool,
 }
@@ -71,14 +73,15 @@ impl LeaseState {
         BootTime(self.now - self.lag)
     }
 
-    /// Whether the workload may still run on the node, killed as late as allowed.
+    /// Returns `true` if the workload may still run on the node, assuming that it is killed as late as
+    /// allowed.
     pub(crate) fn runs(&self) -> bool {
         self.node.until() > BootTime(0)
             && (self.node.holds(self.node_clock()) || self.overdue < CONFIG.margin.0)
     }
 }
 
-/// What happens next.
+/// A transition of the model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaseAction {
     /// A tick passes; the node's clock may miss it.
@@ -167,7 +170,7 @@ impl Leases {
                     _ => CONFIG.duration,
                 };
                 let nonce = match self.weakness {
-                    // As if it had been asked for only now.
+                    // As if the lease had been requested only now.
                     Some(LeaseWeakness::CountedFromReceipt) => {
                         let clock = state.node_clock();
                         state.node.ask(clock)
@@ -181,7 +184,7 @@ impl Leases {
         state
     }
 
-    /// The story of `actions`, one numbered sentence a step.
+    /// Describes `actions` with one numbered sentence per step.
     pub(crate) fn story(&self, actions: Vec<LeaseAction>) -> String {
         let mut state = self.initial();
         let mut story = String::new();

@@ -1,13 +1,13 @@
-//! Exhaustive search of the rules that keep a replica single.
+//! Exhaustive model checking of the rules that keep a replica from running twice.
 //!
-//! The rules are those of the product (`codeco_placement::{slot, attempt, takeover, mandate, lease}`); the models
-//! add only what surrounds them: a network that loses, repeats and reorders, a lead that does not know it was
-//! replaced, a lost disk, time. [`mandate`] searches who may decide, [`lease`] how long a lease is waited out,
-//! [`contact`] how long a silent cluster is.
+//! The rules are the production ones (`codeco_placement::{slot, attempt, takeover, mandate, lease}`). The
+//! models add only their environment: a network that loses, repeats and reorders, a lead that does not know
+//! it was replaced, a lost disk, and time. [`mandate`] checks which party may decide, [`lease`] how long a
+//! lease is waited out, and [`contact`] how long a silent cluster is waited out.
 //!
-//! Each test of a weakened rule must find two copies running; its counterexample is told as a story:
-//! `cargo test -p codeco-simulations --test models -- --nocapture`. The largest search
-//! is left out of everyday runs; with optimisation it takes minutes: `cargo test --release … -- --include-ignored`.
+//! Each test of a weakened rule must find two running copies. To print the counterexamples:
+//! `cargo test -p codeco-simulations --test models -- --nocapture`. The largest search is skipped in everyday
+//! runs, and takes minutes even when optimised: `cargo test --release … -- --include-ignored`.
 
 mod compact;
 mod contact;

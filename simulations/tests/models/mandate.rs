@@ -1,8 +1,8 @@
-//! Who may decide: one `fence` replica, its home, two clusters.
+//! Model of mandates: one `fence` replica, its home and two clusters.
 //!
-//! The home offers mandate 1 to cluster A, whose lead of term 1 may have been replaced without knowing it, and mandate 2
-//! to cluster B, which simply runs what it is given. A has two nodes; one may lose its disk. That a lease ends is an
-//! event here («waited out»); the arithmetic behind it is searched in [`crate::lease`].
+//! The home offers mandate 1 to cluster A, whose lead of term 1 may have been replaced without knowing it. It
+//! offers mandate 2 to cluster B, which runs the replica at once. A has two nodes, and one may lose its disk.
+//! The end of a lease is a single event here («waited out»); its timing is checked in [`crate::lease`].
 
 use codeco_placement::slot::Verdict;
 use codeco_protocol::messages::HeldPhase;
@@ -11,56 +11,58 @@ use stateright::{Model, Property};
 use crate::message::{Message, Order};
 use crate::parties::State;
 
-/// How far the search goes.
+/// The bounds of the search.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
-    /// Attempts of each lead.
+    /// Maximum attempts of each lead.
     pub(crate) attempts: [u8; 2],
-    /// Whether node n0 may lose its disk.
+    /// True if node n0 may lose its disk.
     pub(crate) disk_loss: bool,
-    /// How often a node is waited out at most.
+    /// Maximum number of times that a node is waited out.
     pub(crate) wait_outs: u8,
-    /// Whether a lead also waits out nodes it has sent a Commit to, not only silent ones in its takeover.
+    /// True if a lead also waits out nodes to which it has sent a Commit, not only those that are silent
+    /// during its takeover.
     pub(crate) waits_after_commit: bool,
 }
 
-/// One rule or duty broken, always outside the rules themselves.
+/// A deliberately broken rule or duty. The break is always outside the production rules themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Weakness {
-    /// «Your term is old» is answered, and read, as «I do not run it and never will».
+    /// `Stale` («your term is old») is sent and read as `Closed` («I do not run it and never will»).
     StaleIsRefused,
-    /// Nodes forget what they closed.
+    /// Nodes forget their closed attempts.
     ForgetsClosed,
     /// A new lead answers offers before the nodes have reported.
     DecidesBeforeTakeover,
-    /// The home believes a lead although a later one was asked.
+    /// The home accepts a lead's decline although it has made the offer to a later lead.
     DeclineOfAnOlderLeadIsFinal,
-    /// Orders do not say which life of the journal they are meant for.
+    /// Orders do not name the journal incarnation that they are meant for.
     NoIncarnation,
-    /// A new life starts to promise without having learnt the term.
+    /// A new incarnation makes promises before it has learnt the term.
     NewLifeLearnsNoTerm,
     /// A lead tries another node although the answer to its Commit is missing.
     RetriesElsewhereAfterCommit,
     /// A lead that waited out a node hands the mandate back before the node has closed the attempt.
     DeclinesWhatIsOnlyWaitedOut,
-    /// A lead that no longer has a lease of its own takes a silent node's lease for ended.
+    /// A lead without a lease of its own treats a silent node's lease as ended.
     WaitsOutWithoutOwnLease,
-    /// A lease revokes what the node lists, not what the lead has sent there meanwhile.
+    /// A grant revokes only the copies that the node listed, not those that the lead has committed there
+    /// since.
     RevokesOnlyWhatIsListed,
     /// A node that was waited out gets a lease before all others have reported.
     GrantsDuringTakeover,
-    /// A lease counts although the node has obeyed another term since it asked for it.
+    /// A grant is accepted although the node has moved to another term since it asked.
     AnswerToAnEarlierTermCounts,
 }
 
-/// The model.
+/// The mandate model.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mandates {
     pub(crate) bounds: Bounds,
     pub(crate) weakness: Option<Weakness>,
 }
 
-/// What happens next.
+/// A transition of the model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     HomeOffers { term: u8 },
@@ -80,7 +82,7 @@ impl Mandates {
     pub(crate) const AT_MOST_ONE: &'static str = "at most one copy runs";
     pub(crate) const AFTER_DISK_LOSS: &'static str = "runs after the disk was lost";
 
-    /// The state after `action` and, if a node decided, how.
+    /// Returns the state after `action`, and the node's answer if the action delivered an order.
     pub(crate) fn step(&self, before: &State, action: Action) -> (State, Option<Verdict>) {
         let mut state = before.clone();
         let weakness = self.weakness;
@@ -148,9 +150,9 @@ impl Mandates {
             if has_lease && !state.nodes[at].admitted {
                 actions.push(Action::LeadAdmits { term, node });
             }
-            // Whether another attempt is safe is the rule's to say.
+            // The production rule decides whether another attempt is safe.
             if offered && lead.may_decide() && lead.attempts < self.bounds.attempts[usize::from(term) - 1] {
-                // It may not have heard of the newest life.
+                // The lead may not know the node's newest incarnation.
                 for life in 0..=state.nodes[at].life {
                     actions.push(Action::LeadReserves { term, node, life });
                 }

@@ -1,10 +1,11 @@
-//! What travels, in a form small enough to be kept by the million.
+//! The messages of the mandate model, compact enough to store millions of states.
 
 use codeco_placement::attempt::Placement;
 use codeco_protocol::ids::{Incarnation, MemberId};
 use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
 
-/// The part of a token that differs here: there is one home with one epoch, and cluster A only knows mandate 1.
+/// The part of a token that varies in this model. There is one home with one epoch, and cluster A knows only
+/// mandate 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Try {
     pub(crate) term: u8,
@@ -26,7 +27,7 @@ impl Try {
     }
 }
 
-/// The term of that number; its owner is the lead of the same number.
+/// Returns the term with this number. Its owner is the lead with the same number.
 pub(crate) fn term(number: u8) -> Term {
     Term { number: number.into(), owner: MemberId(if number == 0 { 0 } else { 100 + u128::from(number) }) }
 }
@@ -39,7 +40,7 @@ pub(crate) fn node_id(node: u8) -> MemberId {
     MemberId(node.into())
 }
 
-/// A try on one life of one node.
+/// An attempt on one incarnation of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Order {
     pub(crate) what: Try,
@@ -74,7 +75,8 @@ pub(crate) enum Message {
     Declined { term: u8 },
     /// Lead → node: a new term.
     Fence { term: u8, node: u8 },
-    /// Node → lead: obeys that term and has promised this. Stands for the lease request too, which says the same.
+    /// Node → lead: the node follows this term and has promised `held`. Also stands for a lease request,
+    /// which carries the same data.
     Report { term: u8, node: u8, life: u8, held: Option<Try> },
     /// Lead → node.
     Reserve(Order),
@@ -82,15 +84,15 @@ pub(crate) enum Message {
     Reserved(Try),
     /// Lead → node.
     Commit(Order),
-    /// Node → lead: does not run it and never will.
+    /// Node → lead: the node does not run this attempt and never will.
     Closed { node: u8, what: Try },
-    /// Lead → node, an answer to a request of this life: a lease, but not for what is revoked. It counts only as
-    /// long as the node has not been waited out once more, as the model of leases shows.
-    /// `asked` is the term the node obeyed when it asked.
+    /// Lead → node: grants a lease to this incarnation, except for the revoked attempts. It is valid only
+    /// until the node is waited out again, as the lease model shows. `asked` is the node's term at the time
+    /// of its request.
     Grant { term: u8, asked: u8, node: u8, life: u8, wait_outs: u8, revoke: Tries },
 }
 
-/// A set of tries.
+/// A set of attempts, as a bit mask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub(crate) struct Tries(u16);
 

@@ -1,4 +1,4 @@
-//! What the nodes do: the product's rule of a slot, and around it terms, lives and leases.
+//! The nodes of the mandate model: the production slot rule, surrounded by terms, incarnations and leases.
 
 use codeco_placement::slot::{Slot, Verdict};
 use codeco_protocol::messages::HeldPhase;
@@ -29,7 +29,8 @@ impl State {
         match verdict {
             Verdict::Done | Verdict::Again if commit => {}
             Verdict::Done | Verdict::Again => {
-                // To a lead that has gone on it says nothing, now or later: left out, for fewer states.
+                // A lead that has moved on would ignore the answer, now or later. It is omitted to reduce the
+                // state space.
                 let lead = &self.leads[usize::from(order.what.term) - 1];
                 if lead.stage == PackedStage::Reserving(order) {
                     self.send(Message::Reserved(order.what));
@@ -52,7 +53,7 @@ impl State {
         node.term = number;
         let node = *node;
         self.forget(at, weakness);
-        // A node with a lease reports once: renewals change nothing here.
+        // A node with a lease reports only once, because renewals change nothing in this model.
         let reported = |m: &Message| matches!(m, Message::Report { term, node: n, life, .. } if (*term, *n, *life) == (number, at, node.life));
         if !node.leased || !self.sent.iter().any(reported) {
             self.send(Message::Report { term: number, node: at, life: node.life, held: node.promised() });
@@ -64,8 +65,9 @@ impl State {
             return;
         };
         let node = &mut self.nodes[usize::from(at)];
-        // The lead knows what this node had promised when it asked, and what it has itself asked of it since. What
-        // an older lead was promised in between it does not know; but then the term was not yet the same.
+        // The lead knows the node's promises at the time of the request, and its own orders since. It does
+        // not know promises made to an older lead in between, but in that case the request carried an earlier
+        // term.
         let knows = asked == node.term || weakness == Some(Weakness::AnswerToAnEarlierTermCounts);
         if life != node.life || number < node.term || !knows {
             return;
@@ -76,7 +78,8 @@ impl State {
             let verdict = with_term(seen, |seen| {
                 slot.with(|slot| {
                     let verdict = slot.order_close(seen, term(number), what.token());
-                    // The runtime proves the stop at once: a copy of which the lease has ended does not run.
+                    // The runtime confirms the stop at once, because a copy whose lease has ended is not
+                    // running.
                     slot.stopped(what.token());
                     verdict
                 })
@@ -102,7 +105,7 @@ impl State {
         self.forget(at, weakness);
     }
 
-    /// The machine restarts with an empty disk: nothing runs on it, nothing is known.
+    /// Restarts node n0 with an empty disk: nothing runs on it, and it remembers nothing.
     pub(crate) fn node_loses_disk(&mut self) {
         let node = &mut self.nodes[0];
         *node = Node {
@@ -116,8 +119,8 @@ impl State {
         self.disk_lost = true;
     }
 
-    /// Forgets what can have no effect any more, so that states that differ in nothing else are one. Whether an
-    /// order is stale is asked of the real rule.
+    /// Drops messages and state that can no longer have any effect, so that equivalent states merge. The
+    /// production rule decides whether an order is stale.
     pub(crate) fn tidy(&mut self, bounds: &Bounds) {
         let nodes = self.nodes;
         let keeps_disk = |node: u8| node == 1 || self.disk_lost || !bounds.disk_loss;
@@ -145,7 +148,7 @@ impl State {
         }
     }
 
-    /// What a node keeps on disk after each step.
+    /// Drops the slot state that a node would not keep on disk after a step.
     fn forget(&mut self, at: u8, weakness: Option<Weakness>) {
         let Node { slot, term: now, .. } = &mut self.nodes[usize::from(at)];
         if weakness == Some(Weakness::ForgetsClosed) {
@@ -157,7 +160,7 @@ impl State {
     }
 }
 
-/// What the rule of the slot makes of an order.
+/// Applies the production slot rule to an order.
 fn ask(mut node: Node, what: Try, commit: bool) -> (Node, Verdict) {
     let Node { slot, term, .. } = &mut node;
     let verdict = with_term(term, |term| {

@@ -1,5 +1,5 @@
-//! The state of the model and what the home and the leads do: the product's rules, and around them the duties they
-//! rely on. Nodes are in [`crate::nodes`].
+//! The state of the mandate model, and the actions of the home and the leads: the production rules,
+//! surrounded by the duties that they rely on. Nodes are in [`crate::nodes`].
 
 use codeco_placement::attempt::Stage;
 use codeco_protocol::messages::HeldPhase;
@@ -8,7 +8,7 @@ use crate::compact::{PackedMandate, PackedSlot, PackedStage, PackedTakeover};
 use crate::mandate::Weakness;
 use crate::message::{Message, Order, Tries, Try, node_id, term};
 
-/// Leads that take office one after the other.
+/// Number of successive leads.
 const TERMS: usize = 2;
 
 /// A node of cluster A.
@@ -16,12 +16,12 @@ const TERMS: usize = 2;
 pub(crate) struct Node {
     pub(crate) slot: PackedSlot,
     pub(crate) term: u8,
-    /// Which journal it has: 1 after the disk was lost.
+    /// The journal's incarnation: 1 after the disk was lost.
     pub(crate) life: u8,
-    /// Whether a lead has told this life the term.
+    /// True if a lead has sent the term to this incarnation.
     pub(crate) admitted: bool,
     pub(crate) leased: bool,
-    /// How often its lease has been waited out: an older grant counts no more.
+    /// Number of times that the node's lease has been waited out. Older grants are void.
     pub(crate) wait_outs: u8,
 }
 
@@ -44,9 +44,11 @@ pub(crate) struct Lead {
     /// Number of the last attempt.
     pub(crate) attempts: u8,
     pub(crate) declined: bool,
-    /// What each node may run beside what this lead wants: to be revoked before anything else is decided.
+    /// For each node, an unwanted copy that it may be running. It must be revoked before anything else is
+    /// decided.
     pub(crate) doomed: [Option<Try>; 2],
-    /// What was waited out and not heard to be closed: it does not run, but its node may still want to.
+    /// For each node, an attempt that was waited out but not confirmed closed. It does not run, but the node
+    /// may still try to run it.
     pub(crate) unclosed: [Option<Try>; 2],
 }
 
@@ -61,7 +63,7 @@ impl Lead {
         unclosed: [None; 2],
     };
 
-    /// Whether it may answer offers and open attempts.
+    /// Returns `true` if the lead may answer offers and open attempts.
     pub(crate) fn may_decide(&self) -> bool {
         self.in_office
             && self.takeover.get().is_complete()
@@ -70,15 +72,15 @@ impl Lead {
     }
 }
 
-/// Everything at one moment.
+/// The global state of the model.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     pub(crate) home: PackedMandate,
     pub(crate) other_runs: bool,
     pub(crate) nodes: [Node; 2],
-    /// The lead of term 1 first.
+    /// The leads, starting with term 1.
     pub(crate) leads: [Lead; TERMS],
-    /// All that was ever sent, in order of kind.
+    /// All messages ever sent, sorted.
     pub(crate) sent: Vec<Message>,
     pub(crate) disk_lost: bool,
 }
@@ -125,7 +127,7 @@ impl State {
         &mut self.leads[usize::from(number) - 1]
     }
 
-    /// Whether that lead has a lease of its own: no later one has taken office.
+    /// Returns `true` if this lead still has its own lease, because no later one has been elected.
     pub(crate) fn is_latest(&self, number: u8) -> bool {
         self.leads[number.into()..].iter().all(|later| !later.in_office)
     }
@@ -146,7 +148,7 @@ impl State {
             _ => term(by),
         };
         self.home.with(|rule| rule.handed_back(speaks));
-        // Cluster B runs it at once, which is the worst it can do.
+        // Cluster B runs the replica at once, which is the worst case.
         self.other_runs = self.home.get().may_go_elsewhere();
     }
 
@@ -163,7 +165,7 @@ impl State {
         }
     }
 
-    /// No grant of the past gives `node` a lease any more.
+    /// Waits out `node`: no earlier grant gives it a lease any more.
     pub(crate) fn lead_waits_out(&mut self, number: u8, node: u8) {
         let at = usize::from(node);
         if self.is_latest(number) {
@@ -214,7 +216,7 @@ impl State {
         self.drop_overtaken(number);
     }
 
-    /// Answers to reservations a lead has gone on from are forgotten: they say nothing any more.
+    /// Drops `Reserved` answers for attempts that the lead has moved on from, because they have no effect.
     fn drop_overtaken(&mut self, number: u8) {
         let stage = self.lead(number).stage;
         self.sent.retain(|message| match message {
@@ -243,7 +245,7 @@ impl State {
         self.send(Message::Declined { term: number });
     }
 
-    /// A node says what it has promised, and asks for a lease.
+    /// Handles a node's report of its promises, which is also a lease request.
     pub(crate) fn lead_hears_report(
         &mut self,
         number: u8,
@@ -288,7 +290,8 @@ impl State {
                 }
             }
         }
-        // A copy that waits for this lease starts by it, so no other may be unseen or on its way out.
+        // This lease starts any copy that waits for it, so no other copy may be unreported or awaiting
+        // revocation.
         let elsewhere = lead.doomed[1 - usize::from(node)];
         let settled = (lead.takeover.get().is_complete() && elsewhere.is_none())
             || weakness == Some(Weakness::GrantsDuringTakeover);
@@ -299,7 +302,7 @@ impl State {
         }
     }
 
-    /// A life that knows no term asks for the first time: it has promised nothing.
+    /// Answers the first lease request of a new incarnation, which knows no term and has promised nothing.
     pub(crate) fn lead_admits(&mut self, number: u8, node: u8) {
         let Node { life, wait_outs, .. } = self.nodes[usize::from(node)];
         self.send(Message::Grant { term: number, asked: 0, node, life, wait_outs, revoke: Tries::default() });

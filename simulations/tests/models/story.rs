@@ -1,4 +1,4 @@
-//! A counterexample in plain words, one numbered sentence a step.
+//! Describes a counterexample in words, with one numbered sentence per step.
 
 use codeco_placement::slot::Verdict;
 
@@ -7,7 +7,7 @@ use crate::message::{Message, Order, Try};
 use crate::parties::{Node, State};
 
 impl Weakness {
-    /// What is broken, as a headline.
+    /// Returns a headline that names the broken rule.
     pub(crate) fn headline(self) -> &'static str {
         match self {
             Self::StaleIsRefused => "«your term is old» read as «I do not run it»",
@@ -27,7 +27,7 @@ impl Weakness {
 }
 
 impl Mandates {
-    /// The story of `actions`.
+    /// Describes `actions` with one numbered sentence per step.
     pub(crate) fn story(&self, actions: Vec<Action>) -> String {
         let mut state = State::initial();
         let mut story = String::new();

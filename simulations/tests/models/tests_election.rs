@@ -1,4 +1,5 @@
-//! Never two leads, never a committed record lost; each weakened rule gives one or the other.
+//! Tests of the election model. The real rules never give two leads or lose a committed record; each weakened
+//! rule does one or the other.
 
 use stateright::{Checker, HasDiscoveries, Model};
 

@@ -1,4 +1,5 @@
-//! A lease is over before it counts as waited out; each weakened count gives a double placement.
+//! Tests of the lease model. A lease ends before it counts as waited out; each weakened rule gives two
+//! copies.
 
 use codeco_placement::lease::LeaseConfig;
 use codeco_protocol::units::Micros;

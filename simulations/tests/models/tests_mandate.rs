@@ -1,4 +1,4 @@
-//! The true rules hold; every weakened one gives a double placement.
+//! Tests of the mandate model. The real rules never run two copies; each weakened rule does.
 
 use std::time::Instant;
 
@@ -6,16 +6,16 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::mandate::{Bounds, Mandates, Weakness};
 
-/// Two leads of two attempts each; silent nodes of a takeover are waited out.
+/// Two leads with two attempts each. Nodes that are silent during a takeover are waited out.
 const CALM: Bounds = Bounds { attempts: [2, 2], disk_loss: false, wait_outs: 1, waits_after_commit: false };
-/// Leads also wait out nodes that do not answer a Commit, and try elsewhere; such nodes come back.
+/// Leads also wait out nodes that do not answer a Commit, and try elsewhere. Such nodes come back.
 const WAITING: Bounds = Bounds { waits_after_commit: true, ..CALM };
 /// One node loses its disk.
 const DISK_LOSS: Bounds = Bounds { disk_loss: true, ..CALM };
-/// The same with one attempt of the new lead.
+/// One node loses its disk, and the new lead has only one attempt.
 const SHORT_DISK_LOSS: Bounds = Bounds { attempts: [2, 1], ..DISK_LOSS };
 
-/// Bounds of the first tier: one attempt of each lead.
+/// Bounds of the first test tier: one attempt for each lead.
 const FEW_WAITING: Bounds = Bounds { attempts: [1, 1], ..WAITING };
 const FEW_DISK_LOSS: Bounds = Bounds { attempts: [1, 1], ..DISK_LOSS };
 
@@ -43,7 +43,8 @@ fn search_whole(title: &str, bounds: Bounds, unreachable: &[&str]) {
     }
 }
 
-/// One thread: then the story is a shortest one, and always the same.
+/// Finds two running copies. Uses one thread, so that the counterexample is a shortest one and always the
+/// same.
 fn find_double(weakness: Weakness, bounds: Bounds) -> String {
     let model = Mandates { bounds, weakness: Some(weakness) };
     let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();

@@ -1,24 +1,25 @@
-//! Steps that lead home. Once loads are nearly as good as they can be, what is left to be saved is moves; and of many nodes only
-//! a few are nearer to a replica's home than its own.
+//! Steps that move replicas towards their origin. Once loads are nearly optimal only move costs can be saved,
+//! and few nodes are nearer to a replica's origin than its current one.
 
 use super::super::problem::Problem;
 use super::super::state::State;
 use super::{Annealing, LOOKS};
 
-/// Loads may cost so many times more than moves, above the least that any could, when they are nearly as good as they can be.
+/// Loads count as nearly optimal once their cost above the lower bound is less than this multiple of the move
+/// costs.
 const NEARLY: i64 = 10;
-/// With more nodes, to sort them by their distance from each would take too long for one step.
+/// Maximum number of nodes for these steps; with more, sorting them by distance would take too long.
 const NODES_MAX: usize = 2_000;
-/// Partners looked at until one is found with whom to change places leads home.
+/// Number of partners sampled to find a swap that reduces move costs.
 const PARTNERS: usize = 16;
 
-/// All nodes, by their distance from each.
+/// For each origin, all nodes sorted by their distance from it.
 #[derive(Default)]
 pub(super) struct Near {
     nodes: usize,
-    /// For each home, the nearest first,
+    /// One row per origin: the nodes, nearest first.
     sorted: Vec<u32>,
-    /// and how many are nearer to it than each node.
+    /// One row per origin: for each node, the number of nodes that are nearer.
     nearer: Vec<u32>,
 }
 
@@ -44,7 +45,7 @@ impl Near {
         near
     }
 
-    /// The nodes that are nearer to `home` than `node`.
+    /// Returns the nodes that are nearer to `origin` than `node` is.
     #[inline(always)]
     fn than(&self, home: usize, node: usize) -> &[u32] {
         let from = home * self.nodes;
@@ -53,7 +54,7 @@ impl Near {
 }
 
 impl<const W: usize> Annealing<W> {
-    /// What loads and leftovers cost now above the least that they could, but for a part of what moves cost.
+    /// Returns `true` if load and balance costs are close to their lower bound, relative to the move costs.
     pub(super) fn is_nearly_settled(&self) -> bool {
         let loads = loads(&self.state);
         self.state.nodes() <= NODES_MAX
@@ -61,7 +62,7 @@ impl<const W: usize> Annealing<W> {
             && loads - self.least < NEARLY * (self.state.cost() - loads)
     }
 
-    /// One that is not at home, if a few looks find any.
+    /// Returns a displaced replica if sampling finds one, or else any replica.
     #[inline(always)]
     pub(super) fn any_away(&mut self) -> usize {
         let mut replica = self.below(self.ranks.len());
@@ -74,14 +75,14 @@ impl<const W: usize> Annealing<W> {
         replica
     }
 
-    /// The same as [`Self::nearer`], of those that have room as they are.
+    /// Like [`Self::nearer`], but only returns a node that has room now.
     #[inline(always)]
     pub(super) fn nearer_with_room(&mut self, replica: usize) -> Option<usize> {
         (0..LOOKS).find_map(|_| Some(self.nearer(replica)).filter(|to| self.state.fits(replica, *to)))
     }
 
-    /// Somebody to change places with, so that both together are nearer to their homes. Most pairs are not, and to see that
-    /// costs little.
+    /// Returns a swap partner with which the pair's total move cost falls. For most pairs it does not, and
+    /// checking that is cheap.
     #[inline(always)]
     pub(super) fn nearer_partner(&mut self, replica: usize) -> Option<usize> {
         let here = self.state.at(replica);
@@ -94,7 +95,8 @@ impl<const W: usize> Annealing<W> {
         })
     }
 
-    /// A node nearer to a replica's home than its own, or that home if none is.
+    /// Returns a random node nearer to the replica's origin than its current one, or the origin if there is
+    /// none.
     #[inline(always)]
     fn nearer(&mut self, replica: usize) -> usize {
         let (home, here) = (self.state.home(replica), self.state.at(replica));
@@ -104,7 +106,7 @@ impl<const W: usize> Annealing<W> {
     }
 }
 
-/// What loads and leftovers cost, where nothing else counts of a node.
+/// Returns the load and balance costs, assuming that nodes have no other costs.
 fn loads<const W: usize>(state: &State<W>) -> i64 {
     (0..state.nodes()).map(|node| state.cost_on(node)).sum()
 }

@@ -1,22 +1,23 @@
-//! Steps of whole nodes. A node that runs costs power whatever it runs, so nothing is gained before the last replica has left:
-//! replicas that move one by one would have to get over what each of them costs on the way.
+//! Steps that move all replicas of a node. A node draws idle power until its last replica has left, so moving
+//! replicas one by one would only add cost on the way.
 //!
-//! Where all nodes are rather full, none can be emptied in one step either. So there is a time in which each replica on some
-//! of them costs much, and leaves when it can.
+//! If all nodes are nearly full, none can be emptied in one step either. So for a while replicas on some
+//! nodes are penalised, and leave when they can.
 
 use super::super::state::State;
 use super::Annealing;
 
-/// Most replicas on nodes that are moved as a whole.
+/// Maximum number of replicas moved in one whole-node step.
 const MOST: usize = 48;
-/// Nodes looked at for each replica that has to go elsewhere.
+/// Number of target nodes sampled for each replica.
 const LOOKS: usize = 6;
-/// What replicas cost on a node that is to be emptied: as many times its idle power as they take of what is safe there.
+/// Penalty on a node being emptied: a replica pays this multiple of the node's idle cost, times its share of
+/// the safe capacity.
 const PRICE: f64 = 8.0;
-/// Of 256 times, those in which another one is to be emptied, too.
+/// Out of 256 times, the number in which a second node is emptied too.
 const SECOND: u8 = 77;
 
-/// Nodes that cost as much as the average, or more, because they run.
+/// Returns the nodes whose idle cost is at least the average.
 pub(super) fn costly<const W: usize>(state: &State<W>) -> Vec<u32> {
     let all: i64 = (0..state.nodes()).map(|node| state.idle_cost(node)).sum();
     let mean = all / state.nodes().max(1) as i64;
@@ -25,8 +26,8 @@ pub(super) fn costly<const W: usize>(state: &State<W>) -> Vec<u32> {
 }
 
 impl<const W: usize> Annealing<W> {
-    /// All replicas leave a node, each for the best of a few others that run anyway; or, half of the time, they change places
-    /// with all those of another node, which may be none.
+    /// Empties a node, sending each replica to the best of a few non-empty nodes. Half of the time it instead
+    /// exchanges all replicas with another node, which may be empty.
     pub(super) fn move_nodes(&mut self, limit: i64) {
         let (node, other) = (self.below(self.state.nodes()), self.below(self.state.nodes()));
         let count = self.state.on(node).len();
@@ -39,7 +40,7 @@ impl<const W: usize> Annealing<W> {
         self.settle(is_possible, before, limit);
     }
 
-    /// Replicas cost more on the nodes whose turn it is, or again the same everywhere.
+    /// Clears all penalties and, while draining, penalises the next nodes to be emptied.
     pub(super) fn price_nodes(&mut self) {
         for at in 0..self.costly.len() {
             self.state.price(self.costly[at] as usize, 0.0);
@@ -54,7 +55,7 @@ impl<const W: usize> Annealing<W> {
     }
 
     fn empty(&mut self, node: usize) -> bool {
-        // The largest first: what is left finds room more easily.
+        // Move the largest first; the smaller ones find room more easily.
         while let Some(replica) = self.largest_on(node) {
             let mut best: Option<(i64, usize)> = None;
             for _ in 0..LOOKS {

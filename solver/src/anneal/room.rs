@@ -1,16 +1,17 @@
-//! Steps that make room. A large replica finds no node that has room for it as it is, nor another replica as large to change
-//! places with.
+//! Steps that make room for a large replica, which often finds neither a node with enough room nor an equally
+//! large swap partner.
 
 use super::super::tables::{all_there, plus};
 use super::{Annealing, LOOKS};
 
-/// Most replicas that leave a node for one that comes.
+/// Maximum number of replicas that leave a node to make room for one.
 const LEAVERS: usize = 8;
-/// Of 256 that leave a node which is not their home, those that are sent home.
+/// Out of 256 displaced replicas that have to leave, the number sent back to their origin.
 const BACK: u8 = 200;
 
 impl<const W: usize> Annealing<W> {
-    /// Others leave a node, as many as have to, and a replica takes their place. Nothing moves before all have room.
+    /// Moves a replica to `to` after moving as many others away as necessary. Nothing moves until all have a
+    /// target.
     pub(super) fn make_room(&mut self, replica: usize, to: usize, limit: i64) {
         let mut left = self.state.left_with(replica, to);
         let mut leaving = [(0, 0); LEAVERS];
@@ -19,7 +20,7 @@ impl<const W: usize> Annealing<W> {
             if leavers == LEAVERS {
                 return;
             }
-            // What those at home have stays behind.
+            // Moving a replica off its origin frees no transient resources.
             let must_be_guest = self.state.lacks_what_stays(&left);
             let leaver = (0..LOOKS).find_map(|_| {
                 let leaver = self.any_on(to)?;
@@ -44,17 +45,17 @@ impl<const W: usize> Annealing<W> {
         self.settle(is_done, before, limit);
     }
 
-    /// A replica leaves a node, and others take its place, one after the other, until that costs little enough. Where more is
-    /// asked for than is safe, a node that one of the largest has left wastes much until they have come.
+    /// Moves a replica, then moves others to the node it left until the total cost is acceptable. If demand
+    /// exceeds the safe capacity, the room left by a large replica is costly waste until it is refilled.
     pub(super) fn refill(&mut self, replica: usize, to: usize, limit: i64) {
         let (from, before) = (self.state.at(replica), self.state.cost());
-        // Where all is still hot, nothing costs too much.
+        // At high temperatures the limit is effectively infinite.
         let most = before.saturating_add(limit);
         self.moved.clear();
         if !self.try_apply(replica, to) {
             return;
         }
-        // Those that come hardly save more than what the node wastes.
+        // Refilling can hardly save more than the node's excess cost.
         if self.state.cost() - self.state.excess(from) <= most {
             for _ in 0..LEAVERS {
                 let next = if self.state.cost() <= most { None } else { self.better_off(from, replica) };
@@ -66,7 +67,7 @@ impl<const W: usize> Annealing<W> {
         self.settle(true, before, limit);
     }
 
-    /// A replica that would cost less on a node, but not `except`, if a few looks find any.
+    /// Returns a replica other than `except` that would cost less on `node`, if sampling finds one.
     fn better_off(&mut self, node: usize, except: usize) -> Option<usize> {
         (0..LOOKS).find_map(|_| {
             let dice = self.rng.u8(..);
@@ -85,7 +86,8 @@ mod tests {
     use super::super::super::{Node, Problem, Replica, Resource, Service};
     use super::*;
 
-    /// A large replica alone on a node where all of it is safe, small ones on the second, nobody on the third.
+    /// A large replica is alone on the first node, within its safe capacity. Small ones are on the second,
+    /// and the third is empty.
     #[test]
     fn large_replica_leaves_a_node_if_small_ones_take_its_place() {
         let node = |safe| Node { capacity: vec![100], safe: vec![safe], ..Node::default() };

@@ -1,14 +1,15 @@
-//! Where replicas can go at all. What stays behind on disks leaves little room for those that come, so that the largest have
-//! one or two nodes of a hundred: a step that sent them anywhere would almost never find these.
+//! The nodes that each replica could ever fit on. Transient resources leave little room for incoming
+//! replicas, so the largest fit on only one or two nodes in a hundred, which a random step would almost never
+//! find.
 
 use super::super::state::State;
 
-/// Most nodes that are listed for a replica. One with more finds some of them by chance.
+/// Maximum length of a replica's list. A replica with more targets finds them by chance.
 const LISTED: usize = 64;
 
-/// The nodes that have room for each replica once all others have left them.
+/// For each replica, the nodes that would have room for it if all their replicas left.
 pub(super) struct Targets {
-    /// Where the list of each replica begins and ends. It is empty if most nodes have room.
+    /// Start and end of each replica's list in `nodes`. The list is empty if most nodes have room.
     ranges: Vec<(u32, u32)>,
     nodes: Vec<u32>,
 }
@@ -23,7 +24,7 @@ impl Targets {
             let there = (0..state.nodes()).filter(|node| state.could_have(replica, *node, &rooms[*node]));
             targets.nodes.extend(there.take(most + 1).map(|node| node as u32));
             match targets.nodes.len() - begin {
-                // Who can go nowhere is sent home.
+                // A replica that fits nowhere else has its origin as its only target.
                 0 => targets.nodes.push(state.home(replica) as u32),
                 count if count > most => targets.nodes.truncate(begin),
                 _ => {}
@@ -33,7 +34,7 @@ impl Targets {
         targets
     }
 
-    /// Some of the nodes a replica can go to, if these are few.
+    /// Returns the replica's possible targets if they are few; otherwise an empty slice.
     #[inline(always)]
     pub(super) fn of(&self, replica: usize) -> &[u32] {
         let (begin, end) = self.ranges[replica];

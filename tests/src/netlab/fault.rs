@@ -1,4 +1,4 @@
-//! What goes wrong, how it is made to, and how it ends.
+//! Faults of the network lab: their kinds, and how they are injected and healed.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -23,80 +23,81 @@ pub enum Process {
     Guard(usize),
 }
 
-/// Something that goes wrong.
+/// A fault that can be injected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
-    /// Of a hundred packets between these and those, in both directions, so many are lost.
+    /// Random packet loss between two groups of machines, in both directions.
     Loss {
-        /// These.
+        /// One group.
         of: Vec<Place>,
-        /// Those.
+        /// The other group.
         with: Vec<Place>,
-        /// So many.
+        /// Loss rate in per cent.
         percent: u8,
     },
-    /// What these send to those is lost; the other direction works.
+    /// All packets from one group to another are lost; the other direction works.
     OneWayCut {
-        /// These.
+        /// The senders.
         from: Vec<Place>,
-        /// Those.
+        /// The receivers.
         to: Vec<Place>,
     },
-    /// Nothing passes between these and those.
+    /// All packets between two groups are lost.
     Cut {
-        /// These.
+        /// One group.
         of: Vec<Place>,
-        /// Those.
+        /// The other group.
         with: Vec<Place>,
     },
-    /// No UDP passes to and from these, as behind a firewall; TCP does.
+    /// UDP to and from some machines is blocked, as by a firewall; TCP passes.
     NoUdp {
-        /// These.
+        /// The affected machines.
         of: Vec<Place>,
     },
-    /// The lines of these carry so little, in each direction.
+    /// The links of some machines are rate-limited in each direction.
     Rate {
-        /// These.
+        /// The affected machines.
         of: Vec<Place>,
-        /// So many kilobits a second.
+        /// The rate in kbit/s.
         kbit: u32,
     },
     /// The interface of a machine is down.
     Down {
-        /// Which.
+        /// The affected machine.
         of: Place,
     },
-    /// What these send is late, out of order, and comes twice. They are not behind a router.
+    /// Outgoing packets of some machines are delayed, reordered and duplicated. The machines must not be
+    /// behind a router.
     Slow {
-        /// These.
+        /// The affected machines.
         of: Vec<Place>,
-        /// How.
+        /// The delay, jitter and other impairments.
         manner: Manner,
     },
-    /// The router of a machine gets another address, and forgets what it has translated.
+    /// A machine's router gets a new address and loses its NAT mappings.
     Renumbered {
-        /// Agent of the machine.
+        /// The agent on that machine.
         of: usize,
     },
-    /// A process is killed, and is started again when this ends.
+    /// A process is killed, and restarted when the fault is healed.
     Kill(Process),
-    /// A process is stopped, and goes on when this ends.
+    /// A process is stopped with SIGSTOP, and continued when the fault is healed.
     Pause(Process),
-    /// The disk of an agent is full. It must have one of its own.
+    /// An agent's disk is full. The agent must be listed in `small_disk`.
     FullDisk {
         /// The agent.
         of: usize,
     },
-    /// The wall clock of an agent is wrong. It must have one of its own.
+    /// An agent's wall clock is wrong. The agent must be listed in `own_clock`.
     Clock {
         /// The agent.
         of: usize,
-        /// By so much.
+        /// The clock's offset.
         by_seconds: i64,
     },
 }
 
-/// How a fault ends.
+/// The action that heals a fault.
 #[derive(Debug)]
 enum Undo {
     Nothing,
@@ -106,21 +107,21 @@ enum Undo {
     Lines(Vec<Forwarder>),
     Restart,
     Continue(u32),
-    /// What fills the disk, and where the log of its agent stood.
+    /// The file that fills the disk, and the length of the agent's log at injection.
     Ballast(PathBuf, usize),
     ClockRight,
 }
 
-/// A fault that lasts.
+/// An injected fault that has not been healed yet.
 #[derive(Debug)]
 pub struct Active {
-    /// Which.
+    /// The injected fault.
     pub fault: Fault,
     undo: Undo,
 }
 
 impl Fault {
-    /// Machines whose part in the fleet suffers: what is on any other must go on as if nothing were.
+    /// The machines that the fault affects. Workloads on all other machines must continue undisturbed.
     #[must_use]
     pub fn struck(&self) -> BTreeSet<Place> {
         match self {
@@ -138,8 +139,9 @@ impl Fault {
         }
     }
 
-    /// Whether work that needs no lease goes on even on the machines that are struck, while this lasts: nobody speaks
-    /// to them meanwhile, or nothing of theirs is ended.
+    /// Returns `true` if autonomous workloads must keep running even on the affected machines during the
+    /// fault. That holds if the machines are unreachable meanwhile, or if the fault ends none of their
+    /// workloads.
     #[must_use]
     pub fn leaves_work_alone(&self) -> bool {
         !matches!(
@@ -148,7 +150,7 @@ impl Fault {
         )
     }
 
-    /// Makes it so.
+    /// Injects the fault.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -212,7 +214,7 @@ fn nobody(process: Process) -> Trouble {
     Trouble::Tool { command: format!("finding {process:?}"), said: "it does not run".into() }
 }
 
-/// Sends a signal; the process may have ended by itself.
+/// Sends a signal to a process, which may already have exited.
 fn send(pid: u32, signal: Signal) {
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
         let _ = kill_process(pid, signal);
@@ -235,10 +237,10 @@ fn fill(path: &std::path::Path) -> std::io::Result<()> {
 }
 
 impl Active {
-    /// What shows that it has an effect; an error as long as nothing does.
+    /// Returns evidence that the fault has had an effect.
     ///
     /// # Errors
-    /// What was looked at.
+    /// A description of the observations, as long as there is no evidence.
     pub fn bites(&self, field: &Field) -> Result<String, String> {
         let lab = &field.lab;
         match (&self.undo, &self.fault) {
@@ -270,7 +272,7 @@ impl Active {
         }
     }
 
-    /// Ends it. What has to be started is started, and not waited for.
+    /// Heals the fault. Restarts processes where needed, without waiting for them.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -299,7 +301,7 @@ impl Active {
             (Undo::ClockRight, Fault::Clock { of, .. }) => field.set_clock(*of, 0)?,
             _ => {}
         }
-        // Whoever could not go on with what it found has ended, and is started again as a service manager would.
+        // Restart members that exited because of the fault, as a service manager would.
         field.revive().map(drop)
     }
 }
@@ -319,7 +321,7 @@ impl Field {
 }
 
 impl Lab {
-    /// A rule for packets from some machines to others.
+    /// Builds an nft rule that drops packets from some machines to others.
     fn line(&self, from: &[Place], to: &[Place], which: &str) -> String {
         let list = |places: &[Place]| {
             let seen = places.iter().map(|place| self.machine(*place).seen.get().to_string());
@@ -335,14 +337,14 @@ impl Lab {
         Ok(Undo::Table(table))
     }
 
-    /// Packets that the rules of a table have taken.
+    /// Number of packets that the rules of a table have dropped.
     fn lost(&self, table: &str) -> Result<u64, Trouble> {
         let text = script(&self.bridge(), &format!("nft list table bridge {table}"))?;
         let counts = text.split("counter packets ").skip(1);
         Ok(counts.filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok()).sum())
     }
 
-    /// Both ends of a machine's line, as `NAMESPACE dev NAME`.
+    /// Both ends of a machine's link, as `NAMESPACE dev NAME`.
     fn devices(&self, place: Place) -> [String; 2] {
         let Machine { space, router, port, .. } = self.machine(place);
         let space = router.as_ref().unwrap_or(space);
@@ -373,7 +375,7 @@ impl Lab {
     }
 }
 
-/// Packets that a queue has held back.
+/// Number of packets that a rate-limiting queue has delayed.
 fn held_back(device: &str) -> u64 {
     let text = run(&format!("tc -s -n {}", device.replace(" dev ", " qdisc show dev "))).unwrap_or_default();
     let count = text.split("overlimits ").nth(1).and_then(|rest| rest.split(' ').next());

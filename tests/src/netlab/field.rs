@@ -1,4 +1,4 @@
-//! A fleet on the machines of a lab.
+//! Runs a fleet on the machines of a network lab.
 
 use std::ffi::OsString;
 use std::fs;
@@ -9,17 +9,17 @@ use super::{Lab, Place, Process};
 use crate::fleet::kill;
 use crate::{Fleet, Shape, Trouble, mentioning};
 
-/// Room on a small disk, in KiB: enough for a life without trouble.
+/// Size of a small disk in KiB: enough for a run without faults.
 const SMALL_DISK_KIB: u32 = 16 << 10;
-/// Where Debian keeps the library that gives a process a wall clock of its own.
+/// Path of libfaketime below a library folder on Debian.
 const FAKETIME: &str = "faketime/libfaketime.so.1";
 
-/// What to run, and what is special about some of the agents, by their numbers.
+/// The fleet to run, and the agents (by index) that need a special setup.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// For all that is left to chance.
+    /// Seed of all random choices.
     pub seed: u64,
-    /// The fleet.
+    /// Size of the fleet.
     pub shape: Shape,
     /// Agents behind a router of their own.
     pub behind_nat: Vec<usize>,
@@ -29,8 +29,8 @@ pub struct Plan {
     pub small_disk: Vec<usize>,
 }
 
-/// A fleet whose every member has a machine of its own. The thread that has made it is on the hub's machine, and has to
-/// be the one that drops it.
+/// A fleet with one lab machine per member. The creating thread moves into the hub's network namespace, and
+/// must also be the one that drops this.
 #[derive(Debug)]
 pub struct Field {
     /// The fleet.
@@ -42,7 +42,7 @@ pub struct Field {
 }
 
 impl Field {
-    /// Makes the machines, starts a fleet on them, and waits until all members are ready.
+    /// Creates the machines, starts a fleet on them, and waits until all members are ready.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -82,7 +82,7 @@ impl Field {
         }
     }
 
-    /// Starts again what has ended by itself; returns what that was.
+    /// Restarts members that have exited by themselves, and returns their names.
     ///
     /// # Errors
     /// [`Trouble::Fleet`].
@@ -97,7 +97,7 @@ impl Field {
         Ok(died.into_iter().map(|member| member.name).collect())
     }
 
-    /// Waits until every member says that it is ready.
+    /// Waits until every member reports ready.
     ///
     /// # Errors
     /// [`Trouble::Fleet`].
@@ -117,7 +117,7 @@ impl Field {
         String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
     }
 
-    /// Sets the wall clock of an agent with one of its own so much off.
+    /// Sets the wall clock offset of an agent that has its own clock.
     ///
     /// # Errors
     /// [`Trouble::File`].
@@ -127,7 +127,7 @@ impl Field {
 }
 
 impl Drop for Field {
-    /// The disks can go only when nothing runs on them any more, and before the fleet's folder does.
+    /// Unmounts the disks after their processes have ended, and before the fleet's folder is removed.
     fn drop(&mut self) {
         self.fleet.local.stop();
         self.fleet.guards().into_iter().for_each(kill);
@@ -161,22 +161,22 @@ fn prepare(
     Ok(())
 }
 
-/// Written beside and moved: a reader finds the old or the new one.
+/// Writes the clock offset to a temporary file and renames it, so that readers never see a partial value.
 fn write_clock(clocks: &Path, at: usize, by_seconds: i64) -> Result<(), Trouble> {
     let (path, beside) = (clocks.join(at.to_string()), clocks.join(format!("{at}.new")));
     fs::write(&beside, format!("{by_seconds:+}\n")).map_err(Trouble::file(&beside))?;
     fs::rename(&beside, &path).map_err(Trouble::file(&path))
 }
 
-/// The library that gives a process a wall clock of its own, if it is installed.
+/// Path of libfaketime, which gives a process its own wall clock, if it is installed.
 #[must_use]
 pub fn faketime() -> Option<PathBuf> {
     let folders = ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib"];
     folders.iter().map(|folder| Path::new(folder).join(FAKETIME)).find(|path| path.exists())
 }
 
-/// Makes a program read its wall clock through a file that says how wrong it is. Leases are counted on clocks that nobody
-/// sets, so those stay as they are.
+/// Command prefix that offsets a program's wall clock by the value in `file`. Monotonic clocks, which leases
+/// use, are not affected.
 fn clock_of(file: &Path) -> Vec<OsString> {
     let mut words = vec![OsString::from("env")];
     let mut set = |name: &str, value: &Path| {

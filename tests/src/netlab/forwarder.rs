@@ -1,4 +1,5 @@
-//! A slow line out of a machine: its packets go into a TUN device, wait as [`Shaper`] says, and are routed on from there.
+//! Impairs a machine's outgoing link: packets enter a TUN device, are delayed as [`Shaper`] decides, and are
+//! then routed on.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -12,17 +13,17 @@ use super::shaper::{Fates, Line, Manner, Shaper};
 use super::tools::{Entered, ip, script};
 use crate::Trouble;
 
-/// Name of the device in its machine.
+/// Name of the TUN device in the machine's namespace.
 const DEVICE: &str = "slow";
-/// Table of routes for what comes out of it.
+/// Routing table for packets that leave the device.
 const TABLE: &str = "77";
-/// Longer than any packet of these networks.
+/// Buffer size; larger than any packet in the lab.
 const PACKET_MAX: usize = 2_048;
 
-/// When a packet leaves, and the packet.
+/// A packet with its departure time.
 type Leaving = (Duration, Vec<u8>);
 
-/// Two threads, one that reads packets and one that lets them go. They and the device end with this.
+/// A TUN device with one thread that reads packets and one that releases them. All end on drop.
 #[derive(Debug)]
 pub struct Forwarder {
     space: String,
@@ -31,7 +32,8 @@ pub struct Forwarder {
 }
 
 impl Forwarder {
-    /// Slows what the machine in namespace `space`, whose address is `own`, sends to `peers`, all in `net`.
+    /// Impairs the packets that the machine in namespace `space`, with address `own`, sends to `peers` in the
+    /// network `net`.
     ///
     /// # Errors
     /// [`Trouble::Tool`].
@@ -52,9 +54,10 @@ impl Forwarder {
             std::thread::spawn(move || read(&read_from, &decides, began, &sender)),
             std::thread::spawn(move || write(&device, began, &receiver)),
         ];
-        // From here on its end undoes what has been done.
+        // Construct the value first, so that its `Drop` cleans up if a later step fails.
         let forwarder = Self { space: space.to_owned(), shaper, threads };
-        // What comes out of the device bears the machine's own address, and goes on by the uplink.
+        // Packets that leave the device carry the machine's own source address and are forwarded to the
+        // uplink.
         script(
             space,
             &format!(
@@ -71,7 +74,7 @@ impl Forwarder {
         Ok(forwarder)
     }
 
-    /// What became of the packets up to now.
+    /// Packet counters so far.
     #[must_use]
     pub fn fates(&self) -> Fates {
         self.shaper.lock().unwrap_or_else(PoisonError::into_inner).fates()
@@ -81,7 +84,7 @@ impl Forwarder {
 impl Drop for Forwarder {
     fn drop(&mut self) {
         let space = &self.space;
-        // Its routes go with the device, and the one who reads it is told.
+        // Deleting the device also removes its routes and wakes the reader thread.
         let _ = ip(&format!("-n {space} link delete {DEVICE}"));
         let _ = ip(&format!("-n {space} rule delete iif {DEVICE} lookup {TABLE}"));
         let _ = ip(&format!("-n {space} route flush table {TABLE}"));
@@ -91,7 +94,7 @@ impl Drop for Forwarder {
     }
 }
 
-/// Opens the device, by a thread that goes into the namespace for it.
+/// Opens the device from a helper thread that enters the namespace.
 fn open(space: &str) -> Result<Iface, Trouble> {
     let failed = |said: String| Trouble::Tool { command: format!("opening a TUN device in {space}"), said };
     let opened = std::thread::scope(|scope| {
@@ -112,7 +115,7 @@ fn read(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, line: &Sender<Le
         let length = match device.recv(&mut packet) {
             Ok(length) => length,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            // The device has gone.
+            // The device was deleted.
             Err(_) => return,
         };
         let times = shaper.lock().unwrap_or_else(PoisonError::into_inner).fate(began.elapsed());
@@ -129,14 +132,14 @@ fn write(device: &Iface, began: Instant, coming: &Receiver<Leaving>) {
     loop {
         let pause = line.next().map_or(Duration::from_secs(1), |next| next.saturating_sub(began.elapsed()));
         match coming.recv_timeout(pause) {
-            // What finds no room is lost.
+            // Drop the packet if the queue is full.
             Ok((leaves, packet)) => drop(line.put(leaves, packet)),
             Err(RecvTimeoutError::Timeout) => {}
-            // What is under way is lost with the line.
+            // Queued packets are lost when the link is removed.
             Err(RecvTimeoutError::Disconnected) => return,
         }
         while let Some(packet) = line.take(began.elapsed()) {
-            // The machine may refuse one, as a network may lose one.
+            // A failed send is just packet loss.
             let _ = device.send(&packet);
         }
     }

@@ -1,9 +1,9 @@
-//! A laboratory: a fleet of real processes, each in a network namespace of its own, on a bridge whose lines can be made
-//! bad in the ways that real ones are.
+//! A network lab: a fleet of real processes, each in its own network namespace, on a bridge whose links can
+//! be impaired like real ones.
 //!
-//! [`Lab`] makes the machines and the lines between them, [`Field`] runs a fleet on them, [`Fault`] is what goes wrong.
-//! Losses, cuts and blocked UDP are nft rules of the bridge, rates are queues of the kernel (tbf), delay, jitter,
-//! reordering and duplicates come from a forwarder of our own ([`Forwarder`]), because few kernels have netem.
+//! [`Lab`] creates the machines and links, [`Field`] runs a fleet on them, and [`Fault`] injects faults.
+//! Loss, cuts and blocked UDP are nft rules on the bridge, and rate limits are kernel queues (tbf). Delay,
+//! jitter, reordering and duplication come from our own [`Forwarder`], because few kernels have netem.
 
 mod fault;
 mod field;
@@ -26,15 +26,15 @@ pub use shaper::{Fates, Line, Manner, Shaper};
 pub use tools::missing;
 use tools::{Entered, PREFIX, ip, load, run, script};
 
-/// The network of a lab. Each lab has it to itself.
+/// The subnet of a lab. Labs are isolated from each other, so all use the same one.
 const NET: &str = "10.99.0.0/24";
 
 /// A machine of a lab.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
-    /// That of the hub, and of the command `codeco`.
+    /// The machine of the hub and of the `codeco` command.
     Hub,
-    /// That of an agent, by its number in the fleet.
+    /// The machine of an agent, by the agent's index in the fleet.
     Agent(usize),
 }
 
@@ -42,9 +42,9 @@ pub enum Place {
 struct Machine {
     place: Place,
     space: String,
-    /// Its own address.
+    /// The machine's own address.
     own: Ipv4Addr,
-    /// Its line's end at the bridge.
+    /// The bridge port of its link.
     port: String,
     /// The address that others see: its own, or its router's.
     seen: Cell<Ipv4Addr>,
@@ -52,14 +52,14 @@ struct Machine {
     router: Option<String>,
 }
 
-/// A bridge and the machines on it, each in a namespace of its own. All of it goes with this.
+/// A bridge and its machines, each in its own network namespace. All are removed on drop.
 #[derive(Debug)]
 pub struct Lab {
     seed: u64,
     prefix: String,
     machines: Vec<Machine>,
     disks: RefCell<Vec<PathBuf>>,
-    /// Numbers for what must not share a name.
+    /// Counter for unique names.
     next: Cell<u64>,
 }
 
@@ -84,13 +84,13 @@ impl Lab {
         format!("{}-bridge", self.prefix)
     }
 
-    /// A number that no other thing of this lab has.
+    /// Returns a number that is unique within this lab.
     fn number(&self) -> u64 {
         self.next.set(self.next.get() + 1);
         self.next.get()
     }
 
-    /// A seed that no other thing of this lab has.
+    /// Returns a seed that is unique within this lab.
     fn seed(&self) -> u64 {
         self.seed.wrapping_mul(1_000).wrapping_add(self.number())
     }
@@ -109,9 +109,9 @@ impl Lab {
         self.plug(&machine.space, &machine.port, own)
     }
 
-    /// Adds a machine behind a router of its own that translates addresses. From inside everything can be dialled; from
-    /// outside no UDP comes in but answers, and TCP comes from the hub's machine, so that the machine can be looked at.
-    /// The hub's machine must be there.
+    /// Adds a machine behind its own NAT router. All outgoing connections work. Incoming UDP is limited to
+    /// replies, and TCP from the hub's machine is allowed so that tests can inspect the machine. The hub's
+    /// machine must already exist.
     ///
     /// # Errors
     /// [`Trouble::Tool`].
@@ -164,19 +164,19 @@ impl Lab {
         self.machines.iter().map(|machine| machine.place)
     }
 
-    /// The address that a machine itself has.
+    /// A machine's own address, before any NAT.
     #[must_use]
     pub fn address(&self, place: Place) -> IpAddr {
         IpAddr::V4(self.machine(place).own)
     }
 
-    /// Makes a program run on a machine.
+    /// Command prefix that runs a program on a machine.
     #[must_use]
     pub fn launcher(&self, place: Place) -> Vec<OsString> {
         ["ip", "netns", "exec", &self.machine(place).space].map(OsString::from).to_vec()
     }
 
-    /// Gives a folder a disk of its own, of so many KiB.
+    /// Mounts a tmpfs of `kib` KiB on a folder.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -188,7 +188,7 @@ impl Lab {
         Ok(())
     }
 
-    /// Takes the disks away again.
+    /// Unmounts all disks.
     fn unmount(&self) {
         for folder in self.disks.borrow_mut().drain(..) {
             let _ = run(&format!("umount -l {}", folder.display()));
@@ -201,7 +201,7 @@ impl Lab {
 }
 
 impl Drop for Lab {
-    /// Lines, rules, queues and routes go with the namespaces.
+    /// Deleting the namespaces also removes their links, rules, queues and routes.
     fn drop(&mut self) {
         self.unmount();
         for machine in &self.machines {

@@ -1,62 +1,63 @@
-//! What becomes of a packet on a slow, jittery line. No clock and no device here: times come in and go out, and a seed
-//! repeats everything.
+//! Decides the delay, reordering, duplication and loss of packets on an impaired link. It does no I/O and
+//! reads no clock, so a seed reproduces every decision.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-/// Most packets under way at once; what is more is lost, as in a router.
+/// Maximum packets in flight; further ones are dropped, as in a router.
 const WAITING_MAX: usize = 4_096;
 
-/// How a line treats packets.
+/// The impairments of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Manner {
-    /// Every packet is late by this.
+    /// Base delay of every packet.
     pub delay: Duration,
-    /// And by up to this more. Later packets wait for earlier ones: by itself it changes no order.
+    /// Maximum additional random delay. Jitter alone does not reorder: later packets wait for earlier ones.
     pub jitter: Duration,
-    /// Of a hundred packets, so many do not wait for earlier ones, nor for the delay.
+    /// Percentage of packets that skip the delay and overtake earlier ones.
     pub overtaking_percent: u8,
-    /// Of a hundred packets, so many arrive twice.
+    /// Percentage of packets that are duplicated.
     pub doubled_percent: u8,
-    /// Of a hundred packets, so many are lost.
+    /// Percentage of packets that are lost.
     pub lost_percent: u8,
 }
 
-/// Packets by what became of them.
+/// Packet counters by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Fates {
-    /// All that came.
+    /// All packets received.
     pub came: u64,
-    /// Those that were lost.
+    /// Packets dropped.
     pub lost: u64,
-    /// Those that did not wait.
+    /// Packets that skipped the delay.
     pub overtook: u64,
-    /// Those that leave twice.
+    /// Packets duplicated.
     pub doubled: u64,
 }
 
-/// Decides about one packet after the other.
+/// Schedules packets one at a time according to the link's impairments.
 #[derive(Debug)]
 pub struct Shaper {
     manner: Manner,
     random: fastrand::Rng,
-    /// When the last of those that keep their order leaves.
+    /// Departure time of the last in-order packet.
     last: Duration,
     fates: Fates,
 }
 
 impl Shaper {
-    /// A line; the same seed repeats what it does.
+    /// Creates a shaper; the same seed gives the same decisions.
     #[must_use]
     pub fn new(manner: Manner, seed: u64) -> Self {
         let random = fastrand::Rng::with_seed(seed);
         Self { manner, random, last: Duration::ZERO, fates: Fates::default() }
     }
 
-    /// When a packet that comes `now` leaves: never, once, or twice.
+    /// Returns the departure times of a packet that arrives `now`: none, one or two.
     pub fn fate(&mut self, now: Duration) -> Vec<Duration> {
-        // Every packet takes the same number of random numbers, so that changing one share does not move the others.
+        // Draw the same number of random values for every packet, so that changing one rate does not affect
+        // the other decisions.
         let [lost, overtakes, doubled] = [(); 3].map(|()| self.random.u8(0..100));
         let [late, later] = [(); 2].map(|()| self.manner.jitter.mul_f64(self.random.f64()));
         self.fates.came += 1;
@@ -78,14 +79,14 @@ impl Shaper {
         vec![leaves]
     }
 
-    /// What became of all packets up to now.
+    /// Packet counters so far.
     #[must_use]
     pub fn fates(&self) -> Fates {
         self.fates
     }
 }
 
-/// Packets under way, by the time at which they leave.
+/// Packets in flight, ordered by departure time.
 #[derive(Debug, Default)]
 pub struct Line {
     packets: BinaryHeap<Reverse<(Duration, u64, Vec<u8>)>>,
@@ -93,7 +94,7 @@ pub struct Line {
 }
 
 impl Line {
-    /// Takes a packet that leaves then; whether there was room for it.
+    /// Queues a packet to depart at `leaves`. Returns `false` if the queue is full.
     pub fn put(&mut self, leaves: Duration, packet: Vec<u8>) -> bool {
         if self.packets.len() >= WAITING_MAX {
             return false;
@@ -103,13 +104,13 @@ impl Line {
         true
     }
 
-    /// When the next one leaves.
+    /// Departure time of the next packet.
     #[must_use]
     pub fn next(&self) -> Option<Duration> {
         self.packets.peek().map(|Reverse((leaves, ..))| *leaves)
     }
 
-    /// The next one, if it leaves by `now`. Those of one time leave as they came.
+    /// Removes the next packet if it is due by `now`. Packets with equal times keep their arrival order.
     pub fn take(&mut self, now: Duration) -> Option<Vec<u8>> {
         if self.next()? > now {
             return None;
@@ -132,14 +133,14 @@ mod tests {
     };
     const COUNT: u32 = 2_000;
 
-    /// Times of leaving of packets that come once a millisecond.
+    /// Returns the departure times of packets that arrive once per millisecond.
     fn run(manner: Manner, seed: u64) -> (Vec<Vec<Duration>>, Fates) {
         let mut shaper = Shaper::new(manner, seed);
         let fates = (0..COUNT).map(|at| shaper.fate(MS * at)).collect();
         (fates, shaper.fates())
     }
 
-    /// Whether so many of [`COUNT`] are about `percent` of a hundred.
+    /// Returns `true` if `found` is about `percent` per cent of [`COUNT`].
     fn is_about(found: u64, percent: u64) -> bool {
         let expected = u64::from(COUNT) * percent / 100;
         found.abs_diff(expected) < expected / 4

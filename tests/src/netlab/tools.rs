@@ -1,4 +1,4 @@
-//! The tools of the system that make networks, and what is missing where they cannot.
+//! Wrappers for the system's network tools, and a check that the machine supports labs.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -12,7 +12,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use crate::Trouble;
 use crate::fleet::kill;
 
-/// Every namespace and mount of a lab is called `codeco-lab-PID-…`, PID being the process that made it.
+/// Every namespace and mount of a lab is named `codeco-lab-PID-…`, after the process that created it.
 pub(super) const PREFIX: &str = "codeco-lab-";
 
 fn told(command: &str, output: std::io::Result<Output>) -> Result<String, Trouble> {
@@ -24,14 +24,14 @@ fn told(command: &str, output: std::io::Result<Output>) -> Result<String, Troubl
     Err(failed(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim())))
 }
 
-/// Runs a line of words.
+/// Runs a command line, split at whitespace.
 pub(super) fn run(line: &str) -> Result<String, Trouble> {
     let mut words = line.split_whitespace();
     let mut command = Command::new(words.next().unwrap_or_default());
     told(line, command.args(words).stdin(Stdio::null()).output())
 }
 
-/// Runs `ip` with these words.
+/// Runs `ip` with these arguments.
 pub(super) fn ip(line: &str) -> Result<String, Trouble> {
     run(&format!("ip {line}"))
 }
@@ -49,14 +49,14 @@ pub(super) fn load(space: &str, rules: &str) -> Result<(), Trouble> {
     command.args(["netns", "exec", space, "nft", "-f", "-"]).stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let fed = command.spawn().and_then(|mut child| {
-        // Both ends of its life are the tool's: one that has ended early says why.
+        // Ignore write errors: if nft exits early, its own output gives the reason.
         let _ = child.stdin.take().map(|mut input| input.write_all(rules.as_bytes()));
         child.wait_with_output()
     });
     told(&format!("nft -f - with {rules}"), fed).map(drop)
 }
 
-/// This thread is in a namespace; with this it goes back to where it was. What it starts there stays there.
+/// Keeps this thread in a network namespace until dropped. Processes started meanwhile stay in it.
 #[derive(Debug)]
 pub(super) struct Entered {
     back: File,
@@ -82,7 +82,8 @@ fn go(space: &File) -> rustix::io::Result<()> {
     move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))
 }
 
-/// What a lab needs and is missing here, if anything. Looked at once, after what dead runs have left is cleaned up.
+/// Describes a missing prerequisite of labs, if any. Checked once, after cleaning up the leftovers of dead
+/// runs.
 pub fn missing() -> Option<String> {
     static MISSING: OnceLock<Option<String>> = OnceLock::new();
     MISSING.get_or_init(look).clone()
@@ -112,7 +113,7 @@ fn look() -> Option<String> {
     tried.err().map(|trouble| trouble.to_string())
 }
 
-/// Does once what labs do.
+/// Tries each kind of operation that labs use.
 fn try_out(space: &str) -> Result<(), Trouble> {
     ip(&format!("netns add {space}"))?;
     ip(&format!("-n {space} link add name lab type bridge"))?;
@@ -125,15 +126,15 @@ fn try_out(space: &str) -> Result<(), Trouble> {
     )
 }
 
-/// A table of rules for what a bridge passes on.
+/// Builds an nft table for packets that a bridge forwards.
 pub(super) fn forward_table(name: &str, rules: &str) -> String {
     format!(
         "table bridge {name} {{\nchain forward {{\ntype filter hook forward priority 0; policy accept;\n{rules}}}\n}}\n"
     )
 }
 
-/// Removes what runs that are dead have left: their processes, namespaces and mounts. The first lab of this process
-/// is not made yet, so what bears its own number is left over as well.
+/// Removes the processes, namespaces and mounts that dead runs left behind. This process has no lab yet, so
+/// names with its own pid are leftovers too.
 fn clean() {
     let is_dead = |name: &str| {
         let number = name.strip_prefix(PREFIX)?.split('-').next()?.parse::<u32>().ok()?;

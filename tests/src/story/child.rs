@@ -1,4 +1,4 @@
-//! A story's own process.
+//! Runs each story in a child process of its own.
 
 use std::fs::File;
 use std::io;
@@ -16,25 +16,25 @@ use super::{Story, promise, slots};
 use crate::fleet::PROGRAM_VARIABLE;
 use crate::looks::keep_panics_of_looks;
 
-/// Names the story that a process is to run.
+/// Environment variable with the name of the story that the child runs.
 pub(super) const STORY: &str = "CODECO_STORY";
-/// Number of a slot of this machine that the story has to itself.
+/// Environment variable with a slot number that no other running story on this machine has.
 const NUMBER: &str = "CODECO_STORY_NUMBER";
-/// Exit code of a story in which a promise was broken.
+/// Exit code of a story that violated a safety invariant.
 const BROKEN: i32 = 3;
-/// Longest run of a story: only one that hangs takes so long.
+/// Time limit of a story; only a story that hangs reaches it.
 const DEADLINE: Duration = Duration::from_secs(900);
-/// Most lines that a failure shows; all of them are in its folder.
+/// Maximum output lines shown on failure; the story's folder has all of them.
 const LINES: usize = 160;
 
 /// Outcome of a run.
 pub(super) struct Ran {
     pub(super) end: End,
-    /// The end of what it wrote, and where the rest is.
+    /// The tail of the story's output, and the path of the full logs.
     pub(super) said: String,
 }
 
-/// An address on loopback that no other fleet of this machine has: ports on it are free.
+/// Returns a loopback address that no other fleet on this machine uses, so that all its ports are free.
 #[must_use]
 pub fn host() -> IpAddr {
     static FLEETS: AtomicU8 = AtomicU8::new(1);
@@ -42,14 +42,14 @@ pub fn host() -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(127, 32, number, FLEETS.fetch_add(1, Ordering::Relaxed)))
 }
 
-/// True in a story's own process.
+/// Returns `true` in a story's child process.
 pub(crate) fn is_story() -> bool {
     std::env::var_os(STORY).is_some()
 }
 
-/// Runs a story in this process, which is its own, and returns the exit code.
+/// Runs a story in this child process and returns the exit code.
 pub(super) fn run_here(story: &Story) -> i32 {
-    // It shall not outlive the program that started it and would judge it.
+    // The child must not outlive the runner.
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM));
     keep_panics_of_looks();
     let passed = std::panic::catch_unwind(story.run).is_ok();
@@ -63,7 +63,8 @@ pub(super) fn run_here(story: &Story) -> i32 {
     }
 }
 
-/// Starts a story as a process, and waits for its end. Nothing of it is left, but for its folder if it failed.
+/// Runs a story in a child process and waits for it. Cleans up afterwards, but keeps the folder of a failed
+/// story.
 pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::Result<Ran> {
     let folder = Folder::new()?;
     let log = folder.path().join("said");
@@ -77,7 +78,8 @@ pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::
     if std::env::var_os(PROGRAM_VARIABLE).is_none() {
         command.env(PROGRAM_VARIABLE, program);
     }
-    // Kubernetes' programs take much of the stories' processor time: their garbage collector gets more memory instead.
+    // The Kubernetes binaries use much of the stories' CPU time, so give their garbage collector more memory
+    // instead.
     command.env("GOGC", "300").env("GOMEMLIMIT", "768MiB");
     command.stdin(Stdio::null());
     if !shown {

@@ -1,8 +1,9 @@
-//! Judgement of a story that failed.
+//! Decides if a story's failure is final or can be excused by machine load.
 //!
-//! A broken promise fails for good, and so does a failure on a machine whose processes hardly waited for a processor.
-//! Any other story runs again alone, three times: if it passes each time, the load of the machine is told as the cause, and
-//! counted. Such failures are no noise: [`UnderLoad`] lets few of them pass, and none for ever.
+//! A violated safety invariant is always final, and so is a failure on a machine with little CPU pressure.
+//! Any other failed story is rerun alone three times. If it passes each time, the failure is attributed to
+//! load, reported and counted. Such failures are not ignored: [`UnderLoad`] allows only a few per run, and
+//! none indefinitely.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,27 +11,27 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// Share of the time in which processes may have waited on a machine that counts as quiet.
+/// Below this share of time in which processes waited for a CPU, the machine counts as quiet.
 const QUIET: f64 = 0.1;
-/// Runs alone that a story must pass to be excused.
+/// Number of solo reruns that a story must pass to be excused.
 pub(super) const AGAIN: u32 = 3;
-/// Unknown stories that one run may excuse.
+/// Maximum unlisted stories that one run may excuse.
 const UNKNOWN_MAX: usize = 2;
-/// Runs in which a story that is not listed is excused.
+/// Maximum runs in which the same unlisted story is excused.
 const TIMES_MAX: u32 = 2;
 
-/// End of a run of a story.
+/// The outcome of one run of a story.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum End {
-    /// As it should.
+    /// The story passed.
     Passed,
-    /// A promise was broken.
+    /// A safety invariant was violated.
     Broken,
-    /// Something else was not as expected, or did not come about in time.
+    /// Any other failed assertion, or a timeout.
     Failed,
 }
 
-/// True if a first failure is final; `waited` as of [`super::pressure::Pressure::since`].
+/// Returns `true` if a first failure is final. `waited` comes from [`super::pressure::Pressure::since`].
 pub(super) fn is_final(end: &End, waited: Option<f64>) -> bool {
     *end == End::Broken || waited.is_some_and(|share| share < QUIET)
 }
@@ -39,7 +40,7 @@ pub(super) fn is_final(end: &End, waited: Option<f64>) -> bool {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct UnderLoad {
-    /// Most entries there may be: lowered with each that is mended.
+    /// Maximum number of entries; lowered whenever one is fixed.
     most: usize,
     #[serde(default)]
     story: Vec<Known>,
@@ -63,13 +64,14 @@ impl UnderLoad {
         Ok(list)
     }
 
-    /// Names on the list that no story has.
+    /// Listed names that match no story.
     pub(super) fn strangers<'a>(&'a self, names: &'a [String]) -> impl Iterator<Item = &'a str> {
         let known = self.story.iter().map(|known| known.name.as_str());
         known.filter(|name| !names.iter().any(|story| story == name))
     }
 
-    /// Why a run that has excused these stories is refused all the same; `before` counts the runs that excused each.
+    /// Returns the reason to fail a run despite its excused stories, if any. `before` counts each story's
+    /// earlier excuses.
     pub(super) fn refuses(&self, excused: &[String], before: &BTreeMap<String, u32>) -> Option<String> {
         let unknown: Vec<&String> =
             excused.iter().filter(|name| !self.story.iter().any(|known| known.name == **name)).collect();
@@ -84,13 +86,13 @@ impl UnderLoad {
     }
 }
 
-/// Results of earlier runs: in the file that `CODECO_STORY_NOTES` names, if any.
+/// Results of earlier runs, stored in the file that `CODECO_STORY_NOTES` names, if set.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(super) struct Notes {
     /// Runs in which each story was excused.
     pub(super) excused: BTreeMap<String, u32>,
-    /// Length of the last run of each story.
+    /// Duration of each story's last run.
     pub(super) seconds: BTreeMap<String, u64>,
 }
 

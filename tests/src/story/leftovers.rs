@@ -1,4 +1,4 @@
-//! Folders of stories, and what is left of those whose runner was killed before it could end them.
+//! Temporary folders of stories, and cleanup after a runner that was killed.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,10 +12,11 @@ use crate::fleet::kill;
 use crate::process_table::{children, mentioning};
 
 const PREFIX: &str = "story-";
-/// File that a runner keeps locked in the folder of each story that it runs. The kernel unlocks those of a dead one.
+/// Lock file that a runner holds in the folder of each running story. The kernel releases the lock when the
+/// runner dies.
 const RUNS: &str = "runs";
 
-/// A folder for all that a story writes.
+/// The folder for all files that a story writes.
 #[derive(Debug)]
 pub(super) struct Folder {
     dir: TempDir,
@@ -29,7 +30,8 @@ impl Folder {
 
     fn new_in(parent: &Path) -> io::Result<Self> {
         let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
-        // Locked before it has its name: no other runner can take it for that of a dead one.
+        // Lock the file before giving it its final name, so that no other runner mistakes the folder for
+        // abandoned.
         let begins = dir.path().join("begins");
         let runs = File::create(&begins)?;
         flock(&runs, FlockOperation::LockExclusive)?;
@@ -41,19 +43,19 @@ impl Folder {
         self.dir.path()
     }
 
-    /// Ends what the story has left running.
+    /// Kills any processes that the story left running.
     pub(super) fn sweep(&self) {
         sweep(self.path());
     }
 
-    /// Leaves the folder for people to read.
+    /// Keeps the folder for inspection and returns its path.
     pub(super) fn keep(self) -> PathBuf {
         let _ = fs::remove_file(self.path().join(RUNS));
         self.dir.keep()
     }
 }
 
-/// Ends and removes what killed runners have left of their stories.
+/// Kills the processes and removes the folders of stories whose runner was killed.
 pub(super) fn clean() {
     clean_in(&std::env::temp_dir());
 }
@@ -71,7 +73,8 @@ fn clean_in(parent: &Path) {
     }
 }
 
-/// Ends the processes that name a folder in their command lines, with all that they have started, and takes its disks away.
+/// Kills the processes that have `folder` in their command line, with their descendants, and unmounts the
+/// disks in it.
 fn sweep(folder: &Path) {
     let mut found: Vec<u32> =
         mentioning(&folder.display().to_string()).into_iter().map(|(pid, _)| pid).collect();
@@ -84,7 +87,7 @@ fn sweep(folder: &Path) {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let inside = mounts.lines().filter_map(|line| line.split(' ').nth(1));
     for mount in inside.filter(|mount| Path::new(mount).starts_with(folder)) {
-        // One that is gone by now was the wish.
+        // The mount may already be gone.
         let _ = Command::new("umount").args(["-l", mount]).stderr(Stdio::null()).status();
     }
 }
@@ -109,14 +112,14 @@ mod tests {
         };
         let (killed, runs) = (Folder::new_in(parent.path()).unwrap(), Folder::new_in(parent.path()).unwrap());
         let ((mut left, left_below), (mut other, other_below)) = (run(&killed), run(&runs));
-        // As the kernel does it for a process that dies.
+        // Release the lock, as the kernel does when a process dies.
         let killed = { killed }.dir.keep();
         clean_in(parent.path());
         assert!(!left.wait().unwrap().success());
         let state = |process: &Path| fs::read_to_string(process.join("stat")).unwrap_or_default();
         assert!(!killed.exists() && !state(&left_below).contains(" S "));
         assert!(runs.path().exists() && other.try_wait().unwrap().is_none());
-        // It may still be the shell's copy of itself.
+        // The child may not have called `exec` yet, so check only its state.
         let below = state(&other_below);
         assert!(!below.is_empty() && !below.contains(") Z "), "{below}");
         runs.sweep();

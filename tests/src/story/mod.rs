@@ -1,7 +1,8 @@
-//! End-to-end tests as stories: each runs in a process of its own, as many at a time as the machine can bear.
+//! The harness for stories (end-to-end tests with real processes). Each story runs in its own process, with
+//! as many in parallel as the machine can handle.
 //!
-//! The program `stories` looks like any other test program of Rust (`--list`, `--include-ignored`, a filter). It differs in
-//! what a failure means: see `judge.rs`.
+//! The `stories` binary takes the usual Rust test arguments (`--list`, `--include-ignored`, a filter). It
+//! differs in how it treats failures: see `judge.rs`.
 
 mod child;
 mod judge;
@@ -17,17 +18,18 @@ pub use promise::never;
 pub(crate) use promise::{check, note};
 pub use runner::main;
 
-/// Something special that a machine must have for a story.
+/// A prerequisite of a story on the machine.
 #[derive(Debug)]
 pub struct Need {
-    /// The thing that is missing here, for people; `None` if nothing. Quick, because it is asked also where no such story runs.
+    /// Describes the missing prerequisite, or returns `None`. Must be fast: it is called even if no such
+    /// story runs.
     pub missing: fn() -> Option<String>,
-    /// Makes it ready, which may take minutes: says so itself.
+    /// Prepares the prerequisite. It may take minutes, and prints its own progress.
     pub prepare: fn() -> Result<(), String>,
 }
 
 impl Need {
-    /// Something that is there, or is not.
+    /// A prerequisite that needs no preparation.
     #[must_use]
     pub const fn of(missing: fn() -> Option<String>) -> Self {
         Self { missing, prepare: || Ok(()) }
@@ -40,33 +42,33 @@ pub struct Story {
     module: &'static str,
     function: &'static str,
     run: fn(),
-    /// Processes of the fleet: hubs and agents. Everything that runs at one time shares the machine's slots.
+    /// Number of hub and agent processes. Each takes one of the machine's slots while the story runs.
     members: usize,
-    /// Part of `cargo test`, not only of `.ci/run`.
+    /// True if `cargo test` runs the story, not only `.ci/run`.
     first: bool,
     needs: Option<&'static Need>,
 }
 
 impl Story {
-    /// For [`story!`](crate::story!).
+    /// Used by [`story!`](crate::story!).
     #[must_use]
     pub const fn new(module: &'static str, function: &'static str, members: usize, run: fn()) -> Self {
         Self { module, function, run, members, first: false, needs: None }
     }
 
-    /// The same, in the first tier: `cargo test` runs it too.
+    /// Puts the story in the first tier, which `cargo test` runs too.
     #[must_use]
     pub const fn first(self) -> Self {
         Self { first: true, ..self }
     }
 
-    /// The same, for machines that have something special.
+    /// Adds a prerequisite.
     #[must_use]
     pub const fn needs(self, need: &'static Need) -> Self {
         Self { needs: Some(need), ..self }
     }
 
-    /// Its name: module and function.
+    /// The story's name: `module::function`.
     #[must_use]
     pub fn name(&self) -> String {
         let module = self.module.split_once("::").map_or("", |(_, module)| module);
@@ -74,7 +76,7 @@ impl Story {
     }
 }
 
-/// A function as a [`Story`] of a fleet with so many members.
+/// Declares a function as a [`Story`] whose fleet has the given number of members.
 #[macro_export]
 macro_rules! story {
     ($function:ident, $members:expr) => {

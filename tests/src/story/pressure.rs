@@ -1,9 +1,10 @@
-//! Time that processes have waited for a processor, as the kernel counts it (Documentation/accounting/psi.rst).
+//! CPU pressure: the time that processes waited for a CPU, as the kernel counts it
+//! (Documentation/accounting/psi.rst).
 
 use std::fs;
 use std::time::Instant;
 
-/// A moment, and what the kernel had counted until then.
+/// A reading of the kernel's CPU pressure counter.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pressure {
     at: Instant,
@@ -16,7 +17,8 @@ impl Pressure {
         Self { at: Instant::now(), waited_us: total(&text) }
     }
 
-    /// Share of the time since then in which a process waited; `None` where the kernel does not count.
+    /// Share of the time since this reading in which some process waited; `None` if the kernel does not count
+    /// it.
     pub(super) fn since(self) -> Option<f64> {
         let waited = Self::now().waited_us?.checked_sub(self.waited_us?)?;
         let micros = self.at.elapsed().as_micros().max(1);

@@ -1,13 +1,13 @@
-//! Promises of the product that no load of the machine excuses.
+//! Safety invariants of the product. Machine load never excuses a violation.
 
 use std::fmt::Debug;
 use std::sync::Mutex;
 use std::sync::PoisonError;
 
-/// The first broken promise of this process.
+/// The first violation seen in this process.
 static BROKEN: Mutex<Option<String>> = Mutex::new(None);
 
-/// Ends the story, and fails it for good, if anything was found of what must never be.
+/// Asserts a safety invariant: any item in `found` ends the story and fails it without a rerun.
 ///
 /// # Panics
 /// If `found` is not empty.
@@ -20,17 +20,17 @@ pub fn never<T: Debug>(what: &str, found: impl IntoIterator<Item = T>) {
     }
 }
 
-/// Remembers a broken promise from a thread that cannot end the story: the next look of the story does.
+/// Records a violation from a thread that cannot end the story. The story's next poll ends it.
 pub(crate) fn note(what: String) {
     BROKEN.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(what);
 }
 
-/// The promise that this process has seen broken.
+/// The violation that this process has recorded, if any.
 pub(super) fn broken() -> Option<String> {
     BROKEN.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Ends the story if a promise is broken.
+/// Panics if a violation was recorded.
 #[track_caller]
 pub(crate) fn check() {
     if let Some(what) = broken() {

@@ -1,4 +1,4 @@
-//! The program `stories`: chooses, runs and judges.
+//! The `stories` binary: selects and runs stories, and reports the results.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -13,13 +13,14 @@ use super::slots::{self, Slots};
 use super::{Need, Story, child, leftovers};
 
 const UNDER_LOAD: &str = include_str!("../../under-load.toml");
-/// Slowest stories that are listed at the end.
+/// Number of slowest stories listed at the end.
 const SLOWEST: usize = 5;
 
-/// Stories that wait for slots. Tokio's mutex is first come, first served, which the standard library's does not promise.
+/// Queue of stories that wait for slots. Tokio's mutex is FIFO; the standard library's does not guarantee
+/// that.
 static QUEUE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// Notes of a run, printed at its end.
+/// Results collected during a run, printed at its end.
 #[derive(Debug, Default)]
 struct Told {
     excused: Vec<Excused>,
@@ -33,7 +34,7 @@ struct Excused {
     said: String,
 }
 
-/// Runs the stories that the arguments of this process choose, with `program` unless `CODECO_PROGRAM` names another.
+/// Runs the stories that the command line selects. They test `program`, unless `CODECO_PROGRAM` overrides it.
 #[must_use]
 pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
     let mut stories: Vec<&'static Story> = themes.iter().flat_map(|theme| theme.iter()).collect();
@@ -50,10 +51,11 @@ pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
     if let Some(stranger) = list.strangers(&names).next() {
         return refused(&format!("tests/under-load.toml names {stranger}, which no story is called"));
     }
-    // The longest first, and those that are not known: what begins last would otherwise run alone.
+    // Start the longest stories first, and those without a recorded time. Otherwise a long one would run
+    // alone at the end.
     let mut notes = Notes::read();
     stories.sort_by_key(|story| std::cmp::Reverse(*notes.seconds.get(&story.name()).unwrap_or(&u64::MAX)));
-    // Each thread waits for slots: these say how many stories run at a time.
+    // Each thread waits for slots, so the slots limit how many stories run at a time.
     let shown = arguments.nocapture;
     arguments.test_threads.get_or_insert(if shown { 1 } else { slots::all() });
     let told = Arc::new(Mutex::new(Told::default()));
@@ -99,7 +101,7 @@ pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
     }
 }
 
-/// Makes ready what these stories need and this machine can have, before any of them runs.
+/// Prepares the available prerequisites of these stories before any of them runs.
 fn prepare(stories: impl Iterator<Item = &'static Story>) -> Result<(), String> {
     let mut ready: Vec<&Need> = Vec::new();
     for need in stories.filter_map(|story| story.needs) {
@@ -131,7 +133,7 @@ fn tell_slowest(seconds: &[(u64, String)]) {
     }
 }
 
-/// One list of what this run did not do, and of what this machine lacks for it.
+/// Prints how many stories this run left out, and the prerequisites that this machine lacks for them.
 fn tell_left_out(stories: &[&'static Story]) {
     let left: Vec<_> = stories.iter().filter(|story| !story.first).collect();
     println!("left out: {} stories of the full tier, which `.ci/run stories` runs", left.len());
@@ -145,7 +147,7 @@ fn tell_left_out(stories: &[&'static Story]) {
     }
 }
 
-/// Runs a story and judges it.
+/// Runs a story, and reruns it alone if its failure may be due to load.
 fn tell(story: &'static Story, program: &str, shown: bool, told: &Mutex<Told>) -> Result<Completion, Failed> {
     if let Some(missing) = story.needs.and_then(|need| (need.missing)()) {
         let no_skip = std::env::var_os("CODECO_NO_SKIP").is_some_and(|value| value == "1");
@@ -153,8 +155,8 @@ fn tell(story: &'static Story, program: &str, shown: bool, told: &Mutex<Told>) -
     }
     let name = story.name();
     let slots = {
-        // Stories ask in their order. If all asked at once, small ones would overtake the large and long ones, and each
-        // would hold up the others while it measures the load.
+        // Stories request slots in order. If all requested at once, small ones would overtake large and long
+        // ones, and each would block the others while it measures the load.
         let _first = QUEUE.blocking_lock();
         Slots::take(story.members)?
     };

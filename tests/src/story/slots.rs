@@ -1,6 +1,7 @@
-//! Slots of this machine: how many members of fleets run at once, over all processes of this user.
+//! Slots limit how many fleet members run at once on this machine, across all processes of this user.
 //!
-//! Each slot is a file that is locked while it is taken. The kernel gives back those of a process that has died.
+//! Each slot is a file that is locked while the slot is taken. The kernel releases the locks of a dead
+//! process.
 
 use std::fs::File;
 use std::io;
@@ -11,17 +12,17 @@ use rustix::fs::{FlockOperation, flock};
 
 use super::pressure::Pressure;
 
-/// Members that one core can bear whatever else it does: they wait most of the time.
+/// Members that one core can handle even on a busy machine; they are idle most of the time.
 const PER_CORE: usize = 8;
-/// The same on a machine that has nothing else to do.
+/// Members per core on an otherwise idle machine.
 const PER_IDLE_CORE: usize = 24;
-/// Share of a moment in which processes may wait for a processor before no more than [`PER_CORE`] begin.
+/// CPU pressure, sampled over `MOMENT`, at which the machine counts as busy and the limit is [`PER_CORE`].
 const BUSY: f64 = 0.5;
 const MOMENT: Duration = Duration::from_secs(1);
-/// Pause between two looks for slots that were given back.
+/// Pause between two attempts to get slots.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Slots that are taken until this is dropped.
+/// Slots that are held until this is dropped.
 #[derive(Debug)]
 pub(super) struct Slots {
     numbers: Vec<usize>,
@@ -41,7 +42,7 @@ pub(super) fn all() -> usize {
     limits().0
 }
 
-/// True if processes hardly wait for a processor, which takes a moment to know.
+/// Returns `true` if CPU pressure is low. Blocks for `MOMENT` to measure it.
 fn is_idle() -> bool {
     let pressure = Pressure::now();
     std::thread::sleep(MOMENT);
@@ -53,7 +54,8 @@ fn folder() -> PathBuf {
 }
 
 impl Slots {
-    /// Takes so many, or all if there are fewer, as soon as they are free together and the machine can bear it.
+    /// Acquires `count` slots, or all if there are fewer. Waits until they are free together and the
+    /// machine's load allows it.
     pub(super) fn take(count: usize) -> io::Result<Self> {
         Self::take_in(&folder(), limits(), count, is_idle)
     }
@@ -68,7 +70,8 @@ impl Slots {
         let open = |name: &str| File::options().create(true).append(true).open(folder.join(name));
         let count = count.min(all);
         loop {
-            // One asks at a time, and keeps nothing unless it gets all: so nobody waits for slots of who waits for others.
+            // Only one process tries at a time, and it keeps no slots unless it gets all. This prevents
+            // deadlocks.
             let turn = open("turn")?;
             flock(&turn, FlockOperation::LockExclusive)?;
             let (mut numbers, mut locks) = (Vec::new(), Vec::new());
@@ -90,7 +93,7 @@ impl Slots {
         }
     }
 
-    /// A number that nobody else on this machine has at this time.
+    /// A number that no other holder of slots on this machine has.
     pub(super) fn number(&self) -> usize {
         self.numbers.first().copied().unwrap_or_default()
     }

@@ -1,5 +1,5 @@
-//! `docs/install.md`, as an operator follows it: its commands in their order, on three real API servers. What a kubelet and a
-//! cloud would do besides is played: programs of pods are started and stopped, the load balancer gets its address.
+//! Runs the commands of `docs/install.md` in order, on three real API servers. The test stands in for the
+//! kubelet and the cloud: it starts and stops the pods' programs, and gives the load balancer its address.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,9 +22,9 @@ pub(crate) const STORIES: &[Story] =
         .needs(&KUBERNETES)];
 
 const CLUSTERS: [(&str, u8); 3] = [("management", 1), ("edge-1", 2), ("edge-2", 2)];
-/// Where the guide reaches the hub through `kubectl port-forward`.
+/// The address at which the guide reaches the hub through `kubectl port-forward`.
 const FORWARDED: &str = "127.0.0.1:7443";
-/// Stands before kubectl: there are no containers to forward to, or to run something in.
+/// A kubectl wrapper that fakes `port-forward` and `exec`, because there are no containers.
 const KUBECTL: &str = r#"#!/bin/sh
 case " $* " in
 *" port-forward "*) exit 0 ;;
@@ -37,7 +37,7 @@ esac
 exec "$KUBECTL" "$@"
 "#;
 
-/// Commands of a guide: its blocks marked `sh`.
+/// Extracts the `sh` code blocks of a guide.
 fn commands(text: &str) -> String {
     let blocks = text.split("```sh\n").skip(1).filter_map(|rest| rest.split_once("\n```"));
     blocks.map(|(block, _)| format!("{block}\n")).collect()
@@ -50,7 +50,7 @@ fn write_program(path: &Path, text: &str) {
     std::fs::rename(draft, path).unwrap();
 }
 
-/// Runs what pods of ours would run, for as long as they are there.
+/// Stands in for the kubelets: runs the program of each CODECO pod for as long as the pod exists.
 struct Kubelets<'a> {
     clusters: &'a [Cluster],
     addresses: Addresses,
@@ -77,7 +77,7 @@ impl Kubelets<'_> {
                 }
             }
         }
-        // Before their successors start from the same folders.
+        // Stop the programs of deleted pods first, because their successors use the same folders.
         self.programs.retain(|uid, _| found.contains_key(uid));
         for (uid, (at, pod)) in found {
             if self.programs.contains_key(&uid) {
@@ -159,7 +159,7 @@ fn every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says() 
     clusters[0].kubectl(&["-n", "codeco", "get", "pvc", "state-codeco-hub-0"], "").unwrap();
 }
 
-/// The end of what each program has written.
+/// The tail of each program's log.
 fn logs(folder: &Path) -> String {
     let mut told = String::new();
     let find = Command::new("find").arg(folder).args(["-path", "*node*/log"]).output().unwrap();
@@ -171,5 +171,5 @@ fn logs(folder: &Path) -> String {
     told
 }
 
-/// Everything of ours.
+/// Label selector for all CODECO objects.
 const PART: &str = "app.kubernetes.io/part-of=codeco";

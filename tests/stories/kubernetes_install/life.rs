@@ -1,5 +1,5 @@
-//! An installation as the charts' notes tell it: hub, token, agents; an application and what is done with it; an upgrade; the
-//! end.
+//! The life cycle of an installation, following the charts' notes: hub, token and agents; everyday work with
+//! an application; an upgrade; uninstalling.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -18,7 +18,7 @@ pub(crate) const STORIES: &[Story] = &[
 ];
 
 const NODES: u32 = 3;
-/// Three copies of a core each, which may run on when cut off.
+/// Three autonomous replicas of one core each.
 const WEB: &str = "
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
@@ -35,8 +35,8 @@ spec:
   placement: {replicas: 3}
 ";
 
-/// Pods of others that ask for us: one with a disk that is there, one whose disk is made when its node is known, and one that
-/// is too big.
+/// Foreign pods that name our scheduler: one with an existing volume, one whose volume is provisioned once
+/// its node is chosen, and one that is too big.
 const OTHERS: &str = "
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -106,13 +106,13 @@ fn pods(stage: &Stage) -> Vec<String> {
 fn ready(stage: &Stage) {
     let wait = ["wait", "--for=condition=Ready", "codecoapp/web", "--timeout=90s"];
     if let Err(error) = stage.cluster.kubectl(&wait, "") {
-        // What the condition does not say.
+        // Add details that the condition lacks.
         let told = ["describe", "explain"].map(|word| stage.codeco(&[word, "app/web"]).unwrap_or_else(|e| e));
         panic!("{error}\n{}", told.join("\n"));
     }
 }
 
-/// `helm install`, and what its chart's pods run.
+/// Installs or upgrades a chart with Helm and waits for it.
 fn install(stage: &Stage, chart: &str, namespace: &str, values: &[&str]) {
     let (name, folder) = (format!("codeco-{chart}"), deploy("helm").join(chart));
     let fixed =
@@ -131,7 +131,7 @@ fn start_hub(stage: &Stage) -> Program {
     let mut hub = Program::of(&stage.cluster, pod, "hub", stage.addresses.of(0), stage.folder.path());
     hub.start();
     hub.wait();
-    // As the chart's notes say: the pod prints how it is reached, and the person says from where.
+    // As in the chart's notes: the pod prints its access data, and the user supplies the server address.
     let mut asked = std::process::Command::new(program());
     asked.args(["hub", "--print-access"]).env_clear().envs(hub.environment.iter().cloned());
     let printed = asked.output().unwrap();
@@ -163,7 +163,7 @@ fn start_agents(stage: &Stage, namespace: &str) -> Vec<Program> {
         )
     };
     let mut agents: Vec<Program> = all.iter().map(program).collect();
-    // All at once, with one token, as a DaemonSet does.
+    // Start all at once with one token, as a DaemonSet does.
     agents.iter_mut().for_each(Program::start);
     agents.iter_mut().for_each(Program::wait);
     agents
@@ -175,7 +175,7 @@ fn installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_ev
     let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
     kubectl(&["create", "namespace", "codeco"], "");
     kubectl(&["create", "namespace", "agents"], "");
-    // Where a pod that is less confined than that is not let in.
+    // The hub's pod must pass the `restricted` Pod Security Standard.
     kubectl(&["label", "namespace", "codeco", "pod-security.kubernetes.io/enforce=restricted"], "");
     install(&stage, "hub", "codeco", &[]);
     let mut hub = start_hub(&stage);
@@ -210,7 +210,7 @@ fn installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_ev
     let why = stage.plugin(&["explain", "app/web"]).unwrap();
     assert!(why.contains("node-1.edge.internal"), "{why}");
 
-    // An upgrade: other pods of ours, with what the old ones have left on their nodes. Nobody needs a token again.
+    // An upgrade: the new pods reuse the state that the old ones left on their nodes, and need no join token.
     kubectl(&["-n", "agents", "delete", "secret", "codeco-join"], "");
     install(
         &stage,
@@ -271,12 +271,12 @@ fn cluster_joins_by_one_command_without_helm_and_its_second_token_founds_nothing
     let agents = start_agents(&stage, "codeco");
     let joined: Vec<String> = (1..=NODES).map(|number| format!("edge/node-{number}.edge.internal")).collect();
     assert_eq!(nodes(&stage), joined);
-    // Again, as for nodes that are to come: the cluster has its electorate.
+    // Join again, as for future nodes. The cluster already has its electorate.
     stage.codeco(&join).unwrap();
     drop(agents);
 }
 
-/// What people do with an application from day to day, each by its command.
+/// Runs the everyday commands on an application.
 fn ordinary_work(stage: &Stage) {
     let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
     let before = pods(stage);
@@ -291,10 +291,10 @@ fn ordinary_work(stage: &Stage) {
     ready(stage);
     stage.codeco(&["drain", "edge/node-1.edge.internal", "--timeout", "90"]).unwrap();
     stage.codeco(&["uncordon", "edge/node-1.edge.internal"]).unwrap();
-    // kwok has no containers and no logs: that the API server was allowed to be asked is what counts.
+    // kwok has no containers and no logs, so check only that the request was authorised.
     let refused = stage.codeco(&["logs", "web/front-0"]).unwrap_err();
     assert!(!refused.contains("forbidden"), "{refused}");
-    // One of a namespace that is not there yet, given to the hub directly.
+    // An application in a namespace that does not exist yet, applied directly at the hub.
     let other =
         WEB.replace("name: web", "name: shop, namespace: retail").replace("replicas: 3", "replicas: 1");
     let file = stage.folder.path().join("shop.yaml");
@@ -307,7 +307,7 @@ fn ordinary_work(stage: &Stage) {
     ready(stage);
 }
 
-/// Whoever lets the fleet place pods of others grants rights for it: what each of them is for.
+/// Exercises each permission that is granted for scheduling foreign pods.
 fn work_of_others(stage: &Stage) {
     let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
     let allow = r#"{"spec":{"authority":"place"}}"#;
@@ -316,7 +316,7 @@ fn work_of_others(stage: &Stage) {
     kubectl(&["wait", "--for=condition=Ready", "pod/there", "--timeout=60s"], "");
     let chosen = r"--for=jsonpath={.metadata.annotations.volume\.kubernetes\.io/selected-node}";
     kubectl(&["wait", chosen, "pvc/made", "--timeout=60s"], "");
-    // What is said again is written into the event that is there.
+    // A repeated message updates the existing event.
     let says = |word: &str| {
         let path = "jsonpath={.status.conditions[0].message}";
         let said = until(word, || {

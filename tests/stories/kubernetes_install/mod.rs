@@ -1,16 +1,17 @@
-//! Installing on Kubernetes, with the real Helm, kubectl and API server: what the charts refuse, what they make, that their
-//! permissions are exactly those that hub and agents need, and that nobody's pods are touched by an upgrade or an end.
+//! Installation on Kubernetes, with real Helm, kubectl and API server. Checks the values that the charts
+//! reject, the objects that they create, that their permissions are exactly those that hub and agents need,
+//! and that upgrading or uninstalling disturbs no user pod.
 //!
-//! kwok plays the kubelets, so no pod runs there. Where programs must run, they are run by hand just as their pods say
-//! (`pods.rs`), with the tokens of their service accounts.
+//! kwok simulates the kubelets, so no pod really runs. If a pod's program is needed, the test starts it as
+//! the pod specifies (`pods.rs`), with the token of its service account.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `main` | charts and commands |
+//! | `mod` | charts and commands |
 //! | `stage` | a cluster, and Helm |
-//! | `pods` | the program of a pod, run as the pod says |
-//! | `rights` | what a service account may do, and what it has done |
-//! | `life` | a whole installation from its beginning to its end |
+//! | `pods` | runs a pod's program as the pod specifies |
+//! | `rights` | a service account's granted and used permissions |
+//! | `life` | the life cycle of an installation |
 //! | `guide` | the commands of `docs/install.md` |
 pub(crate) mod guide;
 pub(crate) mod life;
@@ -38,7 +39,7 @@ pub(crate) const STORIES: &[Story] = &[
 
 const CHARTS: [&str; 2] = ["hub", "node-agent"];
 
-/// Documents of a YAML text, without empty ones.
+/// Parses the non-empty documents of a YAML text.
 fn documents(text: &str) -> Vec<Value> {
     let all =
         serde_yaml_ng::Deserializer::from_str(text).map(|document| Value::deserialize(document).unwrap());
@@ -87,7 +88,8 @@ fn charts_refuse_wrong_values_with_a_sentence_that_names_them() {
     }
 }
 
-/// `CODECO_RENEW_MANIFESTS=1 cargo test -p codeco-tests --test stories manifests -- --include-ignored` writes the files anew.
+/// To regenerate the files:
+/// `CODECO_RENEW_MANIFESTS=1 cargo test -p codeco-tests --test stories manifests -- --include-ignored`.
 fn manifests_of_codeco_install_are_what_helm_makes_of_the_charts() {
     let stage = Stage::start(0);
     let definition = std::fs::read_to_string(deploy("crds/codecoapps.yaml")).unwrap();
@@ -95,7 +97,7 @@ fn manifests_of_codeco_install_are_what_helm_makes_of_the_charts() {
     for chart in CHARTS {
         let (folder, path) =
             (deploy("helm").join(chart), deploy("manifests").join(chart).with_extension("yaml"));
-        // The address stands for one that is to be named.
+        // The address is a placeholder for the real hub's.
         let placeholder: &[&str] = if chart == "hub" { &[] } else { &["--set", "hubs={192.0.2.1:7300}"] };
         let name = format!("codeco-{chart}");
         let arguments = ["template", &name, folder.to_str().unwrap(), "--namespace", "codeco"];

@@ -1,5 +1,5 @@
-//! The program of a pod, run by hand as the pod says: with its variables, at an address of its own, with the token of its
-//! service account. What kubelet would do besides is left out: images, volumes, limits.
+//! Runs a pod's program directly, as the pod specifies: with its environment, its own address and the token
+//! of its service account. Images, volumes and limits are not simulated.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,7 +12,7 @@ use codeco_tests::{program, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-/// See the module.
+/// The process that stands in for a pod's first container.
 pub(crate) struct Program {
     pub(crate) address: Ipv4Addr,
     pub(crate) environment: Vec<(String, String)>,
@@ -22,13 +22,13 @@ pub(crate) struct Program {
     child: Option<Child>,
 }
 
-/// An object of the cluster.
+/// Fetches an object from the cluster as JSON.
 pub(crate) fn object(cluster: &Cluster, arguments: &[&str]) -> Value {
     let text = cluster.kubectl(&[&["get", "-o", "json"], arguments].concat(), "").unwrap();
     serde_json::from_str(&text).unwrap()
 }
 
-/// A kubeconfig with which one is a pod's service account.
+/// Writes a kubeconfig that authenticates as a pod's service account.
 fn access(cluster: &Cluster, namespace: &str, account: &str, folder: &Path) -> PathBuf {
     let path = folder.join(format!("{account}.kubeconfig"));
     let token = cluster.kubectl(&["-n", namespace, "create", "token", account, "--duration=2h"], "").unwrap();
@@ -44,8 +44,8 @@ fn read(log: &Path) -> String {
 }
 
 impl Program {
-    /// What the first container of a pod runs: `codeco hub` or `codeco agent`, by `word`. Everything it keeps is in `folder`: that
-    /// of an agent on its node, that of a hub on a volume, which goes wherever its pod goes.
+    /// Prepares the program of a pod's first container: `codeco hub` or `codeco agent`. Its state is kept
+    /// below `folder`: per node for an agent, and per volume claim for a hub, so that it follows the pod.
     pub(crate) fn of(
         cluster: &Cluster,
         pod: Value,
@@ -84,7 +84,7 @@ impl Program {
             };
             let known =
                 environment.iter().fold(value, |value, (name, of)| value.replace(&format!("$({name})"), of));
-            // A pod has all addresses to itself, its folders, and its account where in-cluster looks for it.
+            // Substitute the pod's own address, state folder and service account for their in-cluster values.
             let known = known.replace("0.0.0.0", &address.to_string());
             let known = known.replace("/var/lib/codeco", folder.to_str().unwrap());
             let known = known.replace("in-cluster", account.to_str().unwrap());
@@ -101,7 +101,7 @@ impl Program {
         Self { address, environment, word, pod, log: folder.join("log"), child: None }
     }
 
-    /// Starts it, and waits until every probe of its pod is answered.
+    /// Starts the program without waiting for it.
     pub(crate) fn start(&mut self) {
         let log = File::options().create(true).append(true).open(&self.log).unwrap();
         let mut command = Command::new(program());
@@ -110,7 +110,7 @@ impl Program {
         self.child = Some(child.unwrap());
     }
 
-    /// Waits until every probe of its pod is answered.
+    /// Waits until all probes of the pod succeed.
     pub(crate) fn wait(&mut self) {
         let container = &self.pod["spec"]["containers"][0];
         let child = self.child.as_mut().unwrap();
@@ -131,11 +131,11 @@ impl Program {
         }
     }
 
-    /// Stops it as kubelet does, and waits for its end.
+    /// Stops the program with SIGTERM, as the kubelet does, and waits for it to exit.
     pub(crate) fn stop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
         if let Some(pid) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
-            // It may have ended by itself.
+            // The process may already have exited.
             let _ = kill_process(pid, Signal::TERM);
         }
         let _ = child.wait();

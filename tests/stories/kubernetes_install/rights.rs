@@ -1,5 +1,6 @@
-//! What a service account may do, by its roles, and what it has asked for, by the audit log of the API server. Both must be the
-//! same: a right too few is an error on somebody's cluster, one too many a gift to whoever takes over a pod.
+//! Compares a service account's granted permissions (its roles) with those it used (the audit log). They must
+//! be equal: a missing one causes errors on a user's cluster, and an extra one helps an attacker who takes
+//! over a pod.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +12,14 @@ use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[story!(rules_missing_and_superfluous_are_each_told, 1).first()];
 
-/// A verb on a resource, as roles write them: group, resource with its part, verb.
+/// A permission as in RBAC rules: API group, resource with subresource, and verb.
 type Right = (String, String, String);
 
 fn words(value: &Value) -> impl Iterator<Item = String> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned)
 }
 
-/// What all roles bound to an account allow.
+/// The permissions of all roles bound to an account.
 pub(crate) fn granted(cluster: &Cluster, namespace: &str, account: &str) -> BTreeSet<Right> {
     let mut rights = BTreeSet::new();
     let bindings = object(cluster, &["-A", "clusterrolebindings,rolebindings"]);
@@ -42,7 +43,7 @@ pub(crate) fn granted(cluster: &Cluster, namespace: &str, account: &str) -> BTre
     rights
 }
 
-/// What an account has asked for.
+/// The permissions that an account has used.
 pub(crate) fn used(cluster: &Cluster, namespace: &str, account: &str) -> BTreeSet<Right> {
     let user = format!("system:serviceaccount:{namespace}:{account}");
     let log = std::fs::read_to_string(cluster.audit_log()).unwrap();
@@ -60,7 +61,7 @@ pub(crate) fn used(cluster: &Cluster, namespace: &str, account: &str) -> BTreeSe
             |verb: &str| rights.insert((group.clone(), format!("{resource}{part}"), verb.to_owned()));
         let verb = event["verb"].as_str().unwrap();
         right(verb);
-        // Applying what is not there yet asks for this as well.
+        // A server-side apply that creates the object also needs `create`.
         if verb == "patch" && event["responseStatus"]["code"] == 201 {
             right("create");
         }
@@ -68,7 +69,7 @@ pub(crate) fn used(cluster: &Cluster, namespace: &str, account: &str) -> BTreeSe
     rights
 }
 
-/// Says which rules of a chart's role are missing or superfluous.
+/// Fails with a list of the missing and superfluous rules of a chart's role.
 pub(crate) fn compare(chart: &str, granted: &BTreeSet<Right>, used: &BTreeSet<Right>) -> Result<(), String> {
     let rule = |(group, resource, verb): &Right| {
         let group = if group.is_empty() { "\"\"" } else { group };

@@ -1,4 +1,4 @@
-//! A real cluster with nodes that kwok plays, and the commands of those who install on it.
+//! A real cluster with nodes simulated by kwok, and helpers that run the installation commands.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use codeco_console::kubernetes::{Cluster, Part, PlayedNode, Tools};
 use codeco_tests::{kubernetes, program};
 use tempfile::TempDir;
 
-/// For the hub: there is nobody who makes volumes.
+/// A volume for the hub, because the cluster has no provisioner.
 pub(crate) const DISK: &str = "
 apiVersion: v1
 kind: PersistentVolume
@@ -27,10 +27,10 @@ pub(crate) struct Stage {
     pub(crate) addresses: Addresses,
 }
 
-/// Loopback has sixteen million addresses: each pod of each test gets one, the same ports on all of them.
+/// Gives each pod of each test its own loopback address, so that all can use the same ports.
 pub(crate) struct Addresses(u8);
 
-/// Pods of a test that run at most.
+/// Maximum running pods per test.
 const PODS_MAX: u8 = 8;
 
 impl Default for Addresses {
@@ -48,7 +48,7 @@ impl Addresses {
     }
 }
 
-/// A folder or file of `deploy/`.
+/// Path of a file or folder in `deploy/`.
 pub(crate) fn deploy(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").canonicalize().unwrap().join(name)
 }
@@ -59,7 +59,7 @@ impl Stage {
         let folder = codeco_tests::folder("codeco-install-").unwrap();
         let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
         if nodes > 0 {
-            // Pods of DaemonSets and StatefulSets are bound by it.
+            // The pods of DaemonSets and StatefulSets need kube-scheduler.
             cluster.start_part(Part::Scheduler).unwrap();
             cluster.add_nodes(&(1..=nodes).map(node).collect::<Vec<_>>()).unwrap();
         }
@@ -76,12 +76,12 @@ impl Stage {
         helm(&self.tools, &self.cluster, self.folder.path(), arguments)
     }
 
-    /// Runs `codeco` with contexts of its own.
+    /// Runs `codeco` with this test's own contexts file.
     pub(crate) fn codeco(&self, arguments: &[&str]) -> Result<String, String> {
         heard(&mut self.command(arguments))
     }
 
-    /// Runs `kubectl codeco …`, for which kubectl looks on the PATH.
+    /// Runs `kubectl codeco …`, with the plugin on the PATH.
     pub(crate) fn plugin(&self, arguments: &[&str]) -> Result<String, String> {
         let folder = self.folder.path().join("plugins");
         let plugin = folder.join("kubectl-codeco");
@@ -106,7 +106,8 @@ impl Stage {
     }
 }
 
-/// Runs Helm, which keeps its own in `folder`; returns what it prints, or what it complains about.
+/// Runs Helm with its cache and configuration in `folder`. Returns its standard output, or its error output
+/// on failure.
 pub(crate) fn helm(
     tools: &Tools,
     cluster: &Cluster,
@@ -131,6 +132,6 @@ fn heard(command: &mut Command) -> Result<String, String> {
 
 pub(crate) fn node(number: u32) -> PlayedNode {
     let (cpu, memory) = ("4".into(), "8Gi".into());
-    // Full names of hosts, as some providers give them to nodes.
+    // Use fully qualified node names, as some providers do.
     PlayedNode { name: format!("node-{number}.edge.internal"), labels: Vec::new(), cpu, memory }
 }

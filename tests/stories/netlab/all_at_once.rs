@@ -1,4 +1,4 @@
-//! All at once: faults of every kind begin and end at random, some at the same time, while applications are ordered,
+//! A storm of faults: all kinds start and end at random, several at a time, while applications are applied,
 //! changed and deleted.
 
 use std::collections::BTreeMap;
@@ -13,21 +13,21 @@ use codeco_tests::{FAKETIME, Story, story};
 pub(crate) const STORIES: &[Story] =
     &[story!(storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered, 7).needs(&FAKETIME)];
 
-/// How long the storm lasts.
+/// Duration of the storm.
 const LENGTH: Duration = Duration::from_secs(60);
-/// Most faults at once.
+/// Maximum simultaneous faults.
 const AT_ONCE: usize = 3;
-/// Agents that are special in some way.
+/// Indices of the agents with a special setup.
 const WITH_CLOCK: usize = 1;
 const WITH_SMALL_DISK: usize = 2;
 const BEHIND_NAT: usize = 5;
-/// What can go wrong.
+/// Number of fault kinds.
 const KINDS: u32 = 17;
 
-/// One fault that the random numbers choose, for some seconds.
+/// Builds a fault of the given kind, with a random target and parameters.
 fn choose(random: &mut fastrand::Rng, kind: u32) -> Fault {
     let one = random.usize(0..6);
-    // What is behind a router has no line of its own to be slowed.
+    // A machine behind a router cannot have its link slowed.
     let on_bridge = random.usize(0..5);
     match kind {
         0 => Fault::Loss { of: agents(&[one]), with: all_but(&[]), percent: random.u8(10..50) },
@@ -60,7 +60,8 @@ fn rough(random: &mut fastrand::Rng) -> Manner {
     }
 }
 
-/// What two faults at once would both change: a process, a disk, a clock, an interface, a queue.
+/// The resource that a fault changes (process, disk, clock, interface or queue). Simultaneous faults must not
+/// share one.
 fn thing(fault: &Fault) -> String {
     match fault {
         Fault::Kill(process) | Fault::Pause(process) => match process {
@@ -73,14 +74,14 @@ fn thing(fault: &Fault) -> String {
         Fault::Renumbered { .. } => "addresses".into(),
         Fault::FullDisk { of } => format!("node {of}"),
         Fault::Clock { .. } => "clock".into(),
-        // Each has rules of its own, and packets are lost by any of them.
+        // These faults do not conflict: each has its own rules, and any of them can drop a packet.
         Fault::Loss { .. } | Fault::OneWayCut { .. } | Fault::Cut { .. } | Fault::NoUdp { .. } => {
             format!("{fault:?}")
         }
     }
 }
 
-/// Faults that last, when each ends, and what they have changed.
+/// Active faults and their end times, by the resource that they change.
 type Lasting = BTreeMap<String, (Instant, Active)>;
 
 fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
@@ -98,7 +99,7 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
     while began.elapsed() < LENGTH {
         if lasting.len() < AT_ONCE {
             if kinds.is_empty() {
-                // Each kind comes before any comes again.
+                // Every kind occurs once before any repeats.
                 kinds = (0..KINDS).collect();
                 random.shuffle(&mut kinds);
             }
@@ -112,7 +113,7 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
                 }
             }
         }
-        // A hub that is stopped or dead answers nobody, and would only hold us up.
+        // Send no commands to a stopped or dead hub; they would only block.
         if !lasting.contains_key("hub") {
             trial.order_anything(&mut random);
         }
@@ -149,7 +150,7 @@ fn begin(trial: &mut Trial, lasting: &mut Lasting, began: Instant, fault: &Fault
             println!("{at:5.1} s: {fault:?} for {:.1} s", length.as_secs_f64());
             lasting.insert(what, (Instant::now() + length, active));
         }
-        // A guard that is just being started again cannot be killed.
+        // A guard that is being restarted cannot be killed.
         Err(trouble) if matches!(fault, Fault::Kill(Process::Guard(_))) => println!("{at:5.1} s: {trouble}"),
         Err(trouble) => panic!("{fault:?}: {trouble:?}"),
     }

@@ -1,8 +1,8 @@
-//! Chaos on real machines' terms: a hub and two clusters of three, every member in a network namespace of its own, and
-//! one thing after the other goes wrong. While it does, nothing that must run once runs twice, and what needs no lease
-//! runs on; afterwards everything comes back to what was ordered, and the journals of all members agree.
+//! Chaos tests on real networks: a hub and two clusters of three nodes, each member in its own network
+//! namespace, with one fault at a time. During a fault no fenced replica runs twice, and autonomous replicas
+//! keep running. Afterwards the fleet converges to the desired state, and all journals agree.
 //!
-//! What it needs and what each test proves: `docs/netlab.md`.
+//! See `docs/netlab.md` for the prerequisites and the purpose of each test.
 pub(crate) mod all_at_once;
 mod trial;
 
@@ -32,10 +32,11 @@ pub(crate) const STORIES: &[Story] = &[
     story!(members_behind_routers_are_relayed_and_survive_another_address, 7).needs(&NETWORKS),
 ];
 
-/// Agents of the first and of the second cluster. The first of each founds its electorate, and usually leads.
+/// Agents of the first and second cluster. The first agent of each founds the electorate, and is usually the
+/// lead.
 const FIRST: [usize; 3] = [0, 1, 2];
 const SECOND: [usize; 3] = [3, 4, 5];
-/// Least length of a fault: longer than it takes a member to be believed dead.
+/// Minimum duration of a fault: longer than it takes to declare a member dead.
 const HOLD: Duration = Duration::from_secs(6);
 
 fn agents(numbers: &[usize]) -> Vec<Place> {
@@ -47,15 +48,15 @@ fn all_but(numbers: &[usize]) -> Vec<Place> {
     std::iter::once(Place::Hub).chain(others).collect()
 }
 
-/// The whole story of one fault on a fleet without anything special.
+/// Runs a story with one fault on a fleet with the default setup.
 fn plain(name: &str, fault: Fault) {
     let mut trial = Trial::start(&plan());
     trial.suffer(name, fault, HOLD, |_| {});
     trial.end();
 }
 
-/// The same, where one agent is cut off from all others: what needs a lease ends there, and all that ran there runs
-/// elsewhere while the fault still lasts.
+/// Like `run_fault`, for a fault that isolates agent `at`. Its fenced replicas must stop, and all its
+/// replicas must run elsewhere while the fault lasts.
 fn isolating(name: &str, at: usize, fault: Fault) {
     isolating_for(HOLD, name, at, fault);
 }
@@ -127,7 +128,7 @@ fn agent_paused_for_half_a_minute_ends_what_it_may_not_keep_and_takes_part_again
 fn node_with_a_full_disk_promises_nothing_that_it_cannot_write_and_takes_part_again() {
     let mut trial = Trial::start(&trial::Plan { small_disk: vec![5], ..plan() });
     trial.suffer("disk full", Fault::FullDisk { of: 5 }, HOLD, |trial| {
-        // Others may be better places for all that is ordered.
+        // Cordon the other nodes, which might otherwise get all new replicas.
         trial.cordon_all_but(5, "cordon");
         trial.order_until("its ledger finds the disk full", |trial| {
             let log = trial.field.log_of(5);

@@ -1,4 +1,5 @@
-//! A fleet at rest, something that happens to it, and the judgement.
+//! The common steps of the network lab stories: start a settled fleet, inject a fault, and check the
+//! invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -13,11 +14,11 @@ use codeco_tests::{
 };
 
 const SHAPE: Shape = Shape { clusters: 2, nodes: 3, lease: Lease::Ends };
-/// Replicas of each kind.
+/// Fenced and autonomous replicas, each, of the long-lived application.
 const EACH: u32 = 6;
-/// The same of the applications that come and go.
+/// The same for the short-lived applications. An «order» replaces one of these with the next.
 const EACH_ORDERED: u32 = 2;
-/// Orders given to see an effect of a fault, and the pause between them.
+/// Maximum orders given to provoke a fault's effect, and the pause between them.
 const ORDERS_MAX: u32 = 40;
 const BETWEEN_ORDERS: Duration = Duration::from_millis(1_500);
 
@@ -26,31 +27,31 @@ pub(crate) fn plan() -> Plan {
     Plan { seed, shape: SHAPE, behind_nat: Vec::new(), own_clock: Vec::new(), small_disk: Vec::new() }
 }
 
-/// A fleet with work on every machine.
+/// A lab fleet with replicas on every machine.
 pub(crate) struct Trial {
     pub(crate) field: Field,
     watch: Watch,
-    /// The journals when they were last looked at.
+    /// The journals as last read.
     books: Books,
-    /// Processes of the application that stays, by machine.
+    /// Processes of the long-lived application, by machine.
     work: BTreeMap<Place, Vec<WorkloadProcess>>,
-    /// Machines that something has happened to.
+    /// Machines that a fault has affected.
     struck: BTreeSet<Place>,
-    /// Applications, and the numbers of their replicas.
+    /// The wanted applications, with their replica counts.
     wanted: BTreeMap<String, u32>,
-    /// Applications that were deleted.
+    /// Uids of the deleted applications.
     deleted: Vec<String>,
     orders: u32,
-    /// What was ordered in the storm, by application.
+    /// The outcome of the last order for each application during the storm.
     storm: BTreeMap<String, Known>,
 }
 
-/// What is known of the last order about an application.
+/// The outcome of the last order for an application.
 #[derive(Debug, Clone, Copy)]
 enum Known {
-    /// It was taken: replicas of each kind, or none of it.
+    /// Accepted, with the number of replicas of each kind, or `None` for a deletion.
     Yes(Option<u32>),
-    /// Its answer was lost, or it was refused.
+    /// The response was lost, or the order was refused.
     No,
 }
 
@@ -80,7 +81,7 @@ impl Trial {
                 node == format!("{}-{}", agent.cluster, agent.name)
             };
             let at = (0..field.fleet.local.agents().len()).find(named).unwrap();
-            // A script's naps are processes too, and end.
+            // Keep only group leaders: the script's `sleep` processes come and go.
             if process.pid == process.group && process.replica.starts_with(&of_alpha) {
                 work.entry(Place::Agent(at)).or_default().push(process);
             }
@@ -94,7 +95,7 @@ impl Trial {
         self.field.fleet.until(what, look).unwrap()
     }
 
-    /// Waits until nothing of what needed a lease on the machine of that agent runs any more.
+    /// Waits until no fenced replica runs on that agent's machine.
     pub(crate) fn fenced_have_ended(&self, at: usize) {
         let mine =
             self.work.get(&Place::Agent(at)).into_iter().flatten().filter(|process| is_fenced(process));
@@ -107,7 +108,7 @@ impl Trial {
         until("what needs a lease has ended with it", look).unwrap();
     }
 
-    /// Waits until all of the application that stays is ready on other machines than that of this agent.
+    /// Waits until all replicas of the long-lived application are ready on machines other than this agent's.
     pub(crate) fn replaced(&self, at: usize) {
         let agent = &self.field.fleet.local.agents()[at];
         let (cluster, node) = (agent.cluster.clone(), agent.name.clone());
@@ -123,12 +124,12 @@ impl Trial {
         });
     }
 
-    /// How many of the processes that ran at the beginning are gone.
+    /// Number of the initial processes that have exited.
     pub(crate) fn moved(&self) -> usize {
         self.work.values().flatten().filter(|process| !is_alive(process)).count()
     }
 
-    /// What needs no lease is, on these machines, the very process it was.
+    /// Asserts that the autonomous replicas on the selected machines still have their original processes.
     fn free_run_on(&self, on: impl Fn(Place) -> bool, when: &str) {
         for (place, processes) in &self.work {
             for process in processes.iter().filter(|process| on(*place) && !is_fenced(process)) {
@@ -141,7 +142,7 @@ impl Trial {
         }
     }
 
-    /// Orders an application and the deletion of the one ordered before.
+    /// Deletes the current short-lived application and applies the next.
     fn order(&mut self) {
         let fleet = &self.field.fleet;
         let name = format!("order-{}", self.orders);
@@ -157,7 +158,7 @@ impl Trial {
         self.wanted.insert(name, 2 * EACH_ORDERED);
     }
 
-    /// Waits until all that was ordered is so, and judges the journals.
+    /// Waits until the fleet has converged to all orders, and checks the journals.
     fn settle(&mut self) {
         self.field.wait_ready().unwrap();
         let wanted: Vec<(String, u32)> = self.wanted.clone().into_iter().collect();
@@ -172,7 +173,7 @@ impl Trial {
         self.books = books;
     }
 
-    /// Has all members but one take no new work, or take it again: `what` is the command for it.
+    /// Runs `cordon` or `uncordon`, as given by `what`, on all nodes except one.
     pub(crate) fn cordon_all_but(&self, at: usize, what: &str) {
         for (_, agent) in self.field.fleet.local.agents().iter().enumerate().filter(|(other, _)| *other != at)
         {
@@ -180,8 +181,8 @@ impl Trial {
         }
     }
 
-    /// Gives order after order until `look` sees what it waits for: some faults have an effect only on those who have
-    /// something to write down or to say.
+    /// Gives orders until the closure returns `Ok`. Some faults affect a member only when it has something to
+    /// journal or send.
     pub(crate) fn order_until<T>(&mut self, what: &str, look: impl Fn(&Self) -> Result<T, String>) -> T {
         for _ in 0..ORDERS_MAX {
             let soon = Instant::now() + BETWEEN_ORDERS;
@@ -196,8 +197,9 @@ impl Trial {
         panic!("gave {ORDERS_MAX} orders in vain until {what}: {:?}", look(self).err());
     }
 
-    /// One fault: orders are given while it lasts, or, where it strikes the hub that takes them, just before. It lasts for
-    /// `hold`, longer than a lease, and until `during` has seen what it waits for.
+    /// Injects one fault, heals it, and waits for convergence. Orders are given during the fault, or just
+    /// before it if it hits the hub. The fault lasts at least `hold`, longer than a lease, and until `during`
+    /// returns.
     pub(crate) fn suffer(
         &mut self,
         name: &str,
@@ -215,7 +217,7 @@ impl Trial {
         if !strikes_hub {
             self.order();
         }
-        // Of a hub that is killed or stopped no effect has to be waited for, and it takes no order.
+        // Killing or stopping the hub takes effect at once, so no order is sent to it here.
         let effect = self.order_until("the fault has an effect", |trial| lasting.bites(&trial.field));
         during(self);
         let hold = hold.max(self.field.fleet.lease() + Duration::from_secs(1));
@@ -234,8 +236,8 @@ impl Trial {
         );
     }
 
-    /// Orders, changes or deletes one of a few applications, if the hub is there to take it. What becomes of an order
-    /// whose answer was lost is not known: it is settled by [`Self::settle_orders`].
+    /// Applies, changes or deletes one of a few applications at random. An order whose response was lost has
+    /// an unknown outcome, which [`Self::settle_orders`] resolves.
     pub(crate) fn order_anything(&mut self, random: &mut fastrand::Rng) {
         let name = format!("storm-{}", random.u32(0..3));
         let each = if random.u8(0..3) == 0 { None } else { Some(random.u32(1..=3)) };
@@ -243,7 +245,8 @@ impl Trial {
         self.storm.insert(name.clone(), if done { Known::Yes(each) } else { Known::No });
     }
 
-    /// Gives the order to the hub alone, so that no other member becomes the home of it; whether it said yes.
+    /// Sends an order to the hub only, so that no other member becomes the home. Returns `true` if it was
+    /// accepted.
     fn ask_hub(&mut self, name: &str, each: Option<u32>) -> bool {
         let fleet = &self.field.fleet;
         if let Some(each) = each {
@@ -258,7 +261,7 @@ impl Trial {
         done
     }
 
-    /// Gives those orders again of which nobody knows whether they were taken, and waits until all is as ordered.
+    /// Replaces each order of unknown outcome with a new one, and waits until the fleet has converged.
     pub(crate) fn settle_orders(&mut self) {
         self.field.wait_ready().unwrap();
         for (name, known) in std::mem::take(&mut self.storm) {
@@ -279,19 +282,19 @@ impl Trial {
         self.settle();
     }
 
-    /// From here on this has happened to its machines.
+    /// Marks the fault's machines as affected.
     pub(crate) fn strike(&mut self, fault: &Fault) {
         self.struck.extend(fault.struck());
     }
 
-    /// What must hold at any moment: nothing runs twice that must not, and on machines to which nothing has happened yet
-    /// everything runs on that needs no lease.
+    /// Checks the invariants on processes: no fenced replica runs twice, and autonomous replicas keep running
+    /// on machines that no fault has affected.
     pub(crate) fn nothing_wrong(&self) {
         never("two copies of what may run once", &self.watch.so_far().doubles);
         self.free_run_on(|place| !self.struck.contains(&place), "though nothing has happened to its machine");
     }
 
-    /// What the journals must say at any moment: all that runs was promised, and nothing is gone that was written.
+    /// Checks the invariants on journals: every running process was promised, and no record is lost.
     pub(crate) fn nothing_lost(&mut self) {
         let (books, found) = audit(self.field.fleet.state()).unwrap();
         Trouble::unless_empty(found).unwrap();
@@ -299,7 +302,7 @@ impl Trial {
         self.books = books;
     }
 
-    /// The fleet goes on as before: it takes another order. Then the last word on everything.
+    /// Checks that the fleet still accepts an order, and runs the final checks.
     pub(crate) fn end(mut self) {
         let at_rest = self.books.clone();
         let gone = self.deleted.clone();

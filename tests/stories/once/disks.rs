@@ -1,4 +1,4 @@
-//! Disks that go back in time, are copied, or change their machine.
+//! Disks that are restored from a backup, cloned, or moved to another machine.
 
 use std::fs;
 
@@ -94,7 +94,7 @@ fn copied_disk_starts_its_replica_after_the_original_and_under_a_greater_token()
     drill.ready("db", 2);
 }
 
-/// The only voter grants its own leases: no lead can take them from the original.
+/// The only voter grants its own leases, so no lead can revoke the original's.
 fn copied_site_of_one_machine_takes_over_from_its_original_and_gives_back() {
     let mut drill = Drill::start(1, 1);
     drill.run("db", FENCE);
@@ -130,7 +130,8 @@ fn node_that_joins_another_cluster_takes_nothing_along() {
     drill.run("next", "nodeSelector: {kubernetes.io/hostname: moved}");
 }
 
-/// Starts an agent in place of one that is off, with an empty folder and the token that the page has made.
+/// Starts a replacement agent with an empty state folder and the token that the steps of docs/restore.md
+/// created.
 fn install(drill: &mut Drill, command: Vec<String>) {
     let (folder, token) =
         (drill.folder(0).with_file_name("new"), fs::read_to_string(drill.path("join-token")).unwrap());
@@ -160,13 +161,14 @@ fn only_machine_of_a_site_is_replaced_only_after_its_loss_is_declared() {
     let founding = ["token", "create", "--cluster", "edge-1", "--founds"];
     never("a second founder", drill.fleet.codeco(&founding).ok());
     drill.follow("Replace the only machine of a site", 0).unwrap();
-    // The loss stands when the hub closes the connection of the old machine, which had not timed out yet.
+    // The cluster stays declared lost when the hub closes the old machine's connection, which had not timed
+    // out yet.
     drill.event("TrustChanged");
     drill.say(&founding.join(" "));
     install(&mut drill, command);
     drill.ready("db", 2);
 
-    // A hub that restarts while the site is cut off knows of it from its disk alone.
+    // A hub that restarts while the site is cut off knows of the site only from its own disk.
     drill.cut_off(600);
     drill.fleet.local.kill(None);
     drill.start_hub();

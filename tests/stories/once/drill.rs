@@ -1,4 +1,5 @@
-//! A fleet whose applications judge it themselves: each copy takes a lock on a file of its name, and notes its token.
+//! A fleet whose applications detect double runs themselves: each copy locks a file named after its
+//! application, and logs its token.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,9 +13,9 @@ use crate::stage::workspace;
 
 pub(super) struct Drill {
     pub(super) fleet: Fleet,
-    /// Agents started beside those of the fleet.
+    /// Agents started in addition to the fleet's.
     others: Vec<Child>,
-    /// An operator's word is wrong on purpose.
+    /// True if the story causes a double run on purpose, by a wrong operator command.
     pub(super) expects_two: bool,
 }
 
@@ -38,7 +39,7 @@ impl Drill {
         self.fleet.codeco(&command.split(' ').collect::<Vec<_>>()).unwrap_err().to_string()
     }
 
-    /// Writes the manifest of one replica; `placement` is the rest of that map.
+    /// Writes a manifest with one replica; `placement` holds the other placement fields.
     pub(super) fn manifest(&self, name: &str, placement: &str) -> String {
         let (file, twice) = (self.path(name), self.path("twice"));
         let (file, twice) = (file.display(), twice.display());
@@ -73,7 +74,7 @@ spec:
         self.ready(name, 1)
     }
 
-    /// Tokens of all copies that have started, in that order.
+    /// Tokens of all copies that have started, in start order.
     pub(super) fn tokens(&self, name: &str) -> Vec<String> {
         let text = fs::read_to_string(self.path(&format!("{name}.tokens"))).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
@@ -96,12 +97,13 @@ spec:
         found.unwrap()
     }
 
-    /// Waits until so many copies have started, each under a greater token, and the last one is shown as ready.
+    /// Waits until `starts` copies have started, each under a greater token, and the last one is listed as
+    /// ready.
     #[track_caller]
     pub(super) fn ready(&self, name: &str, starts: usize) -> ReplicaView {
         let (row, mut tokens) = self.until(&format!("copy {starts} of {name} is ready"), || {
             let mut tokens = self.tokens(name);
-            // A copy whose lease had lapsed for a moment goes on under its token.
+            // A copy whose lease lapsed briefly is restarted under the same token.
             tokens.dedup();
             let is_last = |row: &ReplicaView| row.ready && row.token.as_ref() == tokens.last();
             let row = self.fleet.replicas().ok()?.into_iter().find(is_last)?;
@@ -149,7 +151,7 @@ spec:
         self.fleet.local.agents()[agent].state.clone()
     }
 
-    /// Runs `db` in the first cluster on a node that does not lead. Returns the lead and that node.
+    /// Runs `db` in the first cluster on a node that is not the lead. Returns the lead and that node.
     pub(super) fn run_off_the_lead(&self, placement: &str) -> (usize, usize) {
         let lead = self.until("a lead", || self.fleet.get::<ClusterView>("clusters").ok()?.remove(0).lead);
         self.say(&format!("cordon edge-1/{lead}"));
@@ -170,7 +172,8 @@ spec:
         }
     }
 
-    /// Cuts the first agent off, or the one in its place, and waits until that is so: a fault begins after its answer.
+    /// Partitions the first agent, or its replacement. Waits for the fault to start, which happens after the
+    /// command returns.
     pub(super) fn cut_off(&self, seconds: u64) {
         self.say(&format!("fault partition {} --for {seconds}s", self.name(0)));
         self.until("the cut", || {
@@ -201,7 +204,7 @@ spec:
             .collect()
     }
 
-    /// Starts an agent by such a line, with some options changed or added.
+    /// Starts an agent from such a command line, with some options changed or added.
     pub(super) fn start_like(&mut self, mut words: Vec<String>, options: &[(&str, &str)]) {
         for (option, value) in options {
             match words.iter().position(|word| word == option) {
@@ -216,7 +219,7 @@ spec:
             .push(command.args(&words[1..]).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
     }
 
-    /// Runs a block of commands under a heading of docs/restore.md; `None` if one of them fails.
+    /// Runs a code block under a heading of docs/restore.md. Returns `None` if a command fails.
     pub(super) fn follow(&self, heading: &str, block: usize) -> Option<()> {
         let page = fs::read_to_string(workspace("docs/restore.md")).unwrap();
         let section =
@@ -242,11 +245,11 @@ impl Drop for Drill {
     }
 }
 
-/// Copies the folder of an agent as another machine would find it: without a guard.
+/// Copies an agent's state folder as another machine would find it: without a guard.
 pub(super) fn copy_disk(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().flatten() {
-        // Folders are left out, and a draft may be gone by now.
+        // Errors are expected: folders are skipped, and a temporary file may be gone.
         let _ = fs::copy(entry.path(), to.join(entry.file_name()));
     }
 }

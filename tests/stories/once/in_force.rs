@@ -1,4 +1,4 @@
-//! A copy ends by the rules under which it was started, whatever happens to its guard.
+//! A copy is stopped by the rules in force when it started, even if its guard fails.
 
 use codeco_protocol::api::ClusterView;
 use codeco_tests::{Story, story};
@@ -15,7 +15,7 @@ pub(crate) const STORIES: &[Story] = &[
 fn fence_set_while_a_node_is_away_waits_for_that_node() {
     let mut drill = Drill::start(1, 2);
     let (lead, node) = drill.run_off_the_lead("partitionPolicy: autonomous");
-    // No second copy that needs no lease either, however late the change comes.
+    // Cordon the lead, so that no second autonomous copy starts even if the change arrives late.
     drill.say(&format!("cordon {}", drill.name(lead)));
     drill.fleet.local.kill(Some(node));
     drill.say(&format!("apply -f {}", drill.manifest("db", FENCE)));
@@ -33,7 +33,7 @@ fn lease_shortened_node_by_node_is_waited_out_at_its_old_length() {
     let [of_third, of_lead] = [third, lead].map(|agent| drill.command_of(agent));
     drill.fleet.local.kill(Some(third));
     drill.start_like(of_third, &[("--lease-ms", &short)]);
-    // A node with a shorter lease than its lead's gets one too.
+    // A node configured with a shorter lease than its lead's is still granted one.
     drill.run("other", &format!("{FENCE}, nodeSelector: {{kubernetes.io/hostname: node-{}}}", third + 1));
     drill.until("all three serve", || {
         drill.fleet.get::<ClusterView>("clusters").ok().filter(|all| all[0].nodes_ready == 3)

@@ -1,4 +1,4 @@
-//! Once means once, whatever people do to their machines.
+//! A fenced replica runs at most once, despite restores, clones and other operator actions.
 
 pub(crate) mod disks;
 mod drill;

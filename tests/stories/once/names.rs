@@ -1,4 +1,4 @@
-//! One name is one application, whichever members it was given to.
+//! A name denotes one application, even if it is applied at several members.
 
 use std::fs;
 
@@ -35,7 +35,7 @@ fn file_applied_at_two_members_at_once_is_one_application() {
 
 fn apply_whose_hub_dies_before_it_answers_goes_to_no_other_member() {
     let mut drill = Drill::start(1, 2);
-    // The hub answers when a keeper has the application too.
+    // The hub responds only once a keeper has the backup, so stopping the agents delays the response.
     drill.signal_agents(Signal::STOP);
     let journal = drill.fleet.local.hub_state().join("home.journal");
     let apply = drill.fleet.begin(&["apply", "-f", &drill.manifest("db", FENCE)]).unwrap();
@@ -81,7 +81,7 @@ fn name_taken_on_both_sides_of_a_cut_is_seen_to_run_twice_and_the_later_one_goes
     drill.until("the agent answers", || drill.fleet.codeco_at(1, &["get", "apps"]).ok());
     drill.fleet.local.kill(Some(1));
     let first = drill.run("db", FENCE).token.unwrap();
-    // Its guard keeps the first copy for a lease only, so its agent stays, and is cut off.
+    // The guard alone keeps the first copy for only one lease, so cut its agent off instead of killing it.
     drill.cut_off(drill.fleet.lease().as_secs() * 4);
     drill.fleet.local.kill(None);
     drill.fleet.local.start_agent(1).unwrap();

@@ -20,27 +20,27 @@ use super::files::{self, FileError};
 use super::key::{PEM_LEN_MAX, parse_pair};
 use super::spiffe::{IssuerId, SpiffeError, SpiffeId, TrustDomain};
 
-/// How long a member's certificate lives unless asked otherwise.
+/// Default lifetime of a member's certificate.
 pub const CERTIFICATE_LIFE: Duration = Duration::from_secs(24 * 3600);
 
-/// Certificates are valid a little before they were made: clocks of edge nodes run apart.
+/// Certificates are backdated by this much to tolerate clock skew between edge nodes.
 const BACKDATED_BY: Duration = Duration::from_secs(5 * 60);
 
-/// Life of the authority's own certificate: ten years.
+/// Lifetime of the authority's own certificate: ten years.
 const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// Longest signing request looked at, in bytes. An honest Ed25519 request has about 150.
+/// Maximum size of a signing request, in bytes. A normal Ed25519 request has about 150.
 const SIGNING_REQUEST_LEN_MAX: usize = 4096;
 
-/// SHA-256 of a SubjectPublicKeyInfo: names a key. A join token pins the authority by it.
+/// Identifies a key by the SHA-256 of its SubjectPublicKeyInfo. Join tokens pin the authority with it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, bincode::Encode, bincode::Decode)]
 pub struct KeyHash(pub [u8; 32]);
 
 impl KeyHash {
-    /// Of the key in a certificate.
+    /// Returns the hash of the key in a certificate.
     ///
     /// # Errors
-    /// [`SpiffeError::Certificate`] if it is none.
+    /// [`SpiffeError::Certificate`] if the certificate cannot be parsed.
     pub fn of_certificate(certificate: &[u8]) -> Result<Self, SpiffeError> {
         let (_, parsed) = X509Certificate::from_der(certificate)
             .map_err(|e| SpiffeError::Certificate { detail: e.to_string() })?;
@@ -65,17 +65,18 @@ impl fmt::Debug for KeyHash {
     }
 }
 
-/// From when to when a certificate is valid, in whole seconds.
+/// The validity period of a certificate, in whole seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    /// First moment.
+    /// Start of the period.
     pub not_before: WallTime,
-    /// Last moment.
+    /// End of the period.
     pub not_after: WallTime,
 }
 
 impl Validity {
-    /// From a little ago until `life` from now: five minutes, less where life is short.
+    /// Returns a period that ends `life` from now. Its start is backdated by five minutes, or less if `life`
+    /// is short.
     #[must_use]
     pub fn starting(now: WallTime, life: Duration) -> Self {
         let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
@@ -86,47 +87,47 @@ impl Validity {
     }
 }
 
-/// Why the authority could not be made, saved or loaded.
+/// Error from creating, saving or loading the authority.
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
-    /// The file.
+    /// Reading or writing the file failed.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The file is not what [`Ca::save`] wrote.
+    /// The file is not in the format that [`Ca::save`] writes.
     #[error("{path} does not hold a certificate authority (private key and certificate, PEM): {detail}", path = path.display())]
     NotACa {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
     /// The cryptographic library failed.
     #[error("cannot make a certificate authority: {detail}")]
     Crypto {
-        /// What the library said.
+        /// The library's error message.
         detail: String,
     },
 }
 
-/// Why no certificate was issued. Nothing was changed.
+/// Error from issuing a certificate. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IssueError {
     /// The request is not a signed PKCS#10 request for an Ed25519 key.
     #[error("the signing request is refused: {detail}")]
     BadRequest {
-        /// What is wrong with it.
+        /// Description of the problem.
         detail: String,
     },
-    /// The validity asked for is empty or no date.
+    /// The requested validity period is empty or out of range.
     #[error("a certificate cannot be valid from {} to {} ms since 1970", validity.not_before.0, validity.not_after.0)]
     BadValidity {
-        /// What was asked for.
+        /// The requested period.
         validity: Validity,
     },
     /// The cryptographic library failed.
     #[error("the certificate could not be signed: {detail}")]
     Crypto {
-        /// What the library said.
+        /// The library's error message.
         detail: String,
     },
 }
@@ -136,9 +137,9 @@ pub enum IssueError {
 pub struct IssuedCertificate {
     /// The certificate, DER.
     pub der: Vec<u8>,
-    /// Whose it is.
+    /// The certificate's subject.
     pub identity: Identity,
-    /// When it is valid.
+    /// The validity period.
     pub validity: Validity,
 }
 
@@ -162,7 +163,7 @@ impl Ca {
             Validity::starting(now, CA_LIFE)
         })
         .map_err(|detail| CaError::Crypto { detail })?;
-        // One intermediate below: a cluster's own issuer.
+        // Allow one intermediate: a cluster's issuer.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&pair).map_err(failed)?.der().clone();
@@ -191,10 +192,10 @@ impl Ca {
         Ok(files::write_private(path, text.as_bytes())?)
     }
 
-    /// Reads what [`Ca::save`] wrote.
+    /// Reads a file written by [`Ca::save`].
     ///
     /// # Errors
-    /// [`CaError::File`] also if others may read it, [`CaError::NotACa`].
+    /// [`CaError::File`], also if other users can read the file, or [`CaError::NotACa`].
     pub fn load(path: &Path) -> Result<Self, CaError> {
         let content = files::read_private(path, PEM_LEN_MAX)?;
         let parse = || {
@@ -206,8 +207,8 @@ impl Ca {
 
     /// Issues a certificate for `identity` to the holder of the key in `request` (PKCS#10, DER).
     ///
-    /// Only the public key is taken from the request, after its signature was checked. Whatever names, roles or
-    /// extensions it asks for are not looked at: `identity` is the issuer's decision.
+    /// Only the public key is taken from the request, after its signature is verified. Requested names, roles
+    /// and extensions are ignored: the issuer decides `identity`.
     ///
     /// # Errors
     /// [`IssueError`].
@@ -221,12 +222,13 @@ impl Ca {
         sign_member(&self.certificate, &self.pair, request, &id, validity)
     }
 
-    /// Makes `holder`, who has the key in `request`, an issuer of `cluster`: it may certify that cluster's nodes, and
-    /// neither hubs, nor nodes of other clusters, nor further issuers. Returns the certificate, DER.
+    /// Makes `holder`, the owner of the key in `request`, an issuer for `cluster`. It may certify that
+    /// cluster's nodes, but not hubs, nodes of other clusters or further issuers. Returns the DER
+    /// certificate.
     ///
-    /// The cluster is in the issuer's own URI, and the check of presented issuers holds it to that. The
-    /// X.509 name constraints cannot: those on URIs see the host alone (RFC 5280 §4.2.1.10), and webpki refuses every
-    /// chain that has one.
+    /// The cluster is part of the issuer's URI, and the chain check enforces that scope. X.509 name
+    /// constraints cannot do this: URI constraints only match the host (RFC 5280 §4.2.1.10), and webpki
+    /// rejects every chain that has one.
     ///
     /// # Errors
     /// [`IssueError`].
@@ -245,7 +247,8 @@ impl Ca {
         })
     }
 
-    /// The key in `request`, if it is one that [`Ca::issue`] would accept: cheap, and without effect.
+    /// Returns the hash of the key in `request` if [`Ca::issue`] would accept the request. Cheap and free of
+    /// side effects.
     ///
     /// # Errors
     /// [`IssueError::BadRequest`].
@@ -294,7 +297,7 @@ pub fn certificate_pem(der: &[u8]) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
 }
 
-/// A member's certificate from any issuer.
+/// Signs a member's certificate, with the authority or a cluster issuer as `issuer`.
 pub(super) fn sign_member(
     issuer: &CertificateDer<'_>,
     pair: &KeyPair,
@@ -312,7 +315,7 @@ pub(super) fn sign_member(
     Ok(IssuedCertificate { der, identity: id.identity.clone(), validity })
 }
 
-/// Signs what `request` proves to hold; `names` are URI and common name.
+/// Signs a certificate for the key in `request`, with the given URI and common name.
 fn sign(
     issuer: &CertificateDer<'_>,
     pair: &KeyPair,
@@ -363,7 +366,7 @@ fn key_of_request(request: &[u8]) -> Result<PublicKey, IssueError> {
     Ok(parsed.public_key)
 }
 
-/// 127 random bits: unique without a counter to keep, and positive as RFC 5280 §4.1.2.2 asks.
+/// Returns 127 random bits: unique without a stored counter, and positive as RFC 5280 §4.1.2.2 requires.
 fn random_serial() -> Result<SerialNumber, getrandom::Error> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)?;

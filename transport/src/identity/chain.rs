@@ -1,4 +1,4 @@
-//! What an issuer between the authority and a member may sign, and what a chain says.
+//! Certificate chains: scope checks for intermediate issuers, and a summary of a chain's contents.
 
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::serial::Serial;
@@ -11,13 +11,13 @@ use super::credentials::validity_of;
 use super::serial::{serial_of, serial_of_parsed};
 use super::spiffe::{IssuerId, SpiffeError, SpiffeId, TrustDomain};
 
-/// Why a genuine chain gives no right to the name at its end.
+/// The reason why a correctly signed chain is not valid for its subject.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ChainError {
-    /// A certificate that cannot be read, or an issuer that is no cluster's.
+    /// A certificate cannot be parsed, or an intermediate is not a cluster issuer.
     #[error(transparent)]
     Name(#[from] SpiffeError),
-    /// The issuer of a cluster signed somebody who is not a node of it.
+    /// A cluster issuer signed a subject that is not a node of its cluster.
     #[error("{issuer} is no issuer for {id}: it may certify the nodes of its own cluster only")]
     Scope {
         /// The issuer.
@@ -27,10 +27,11 @@ pub(super) enum ChainError {
     },
 }
 
-/// Checks that every issuer in a chain may name its end.
+/// Checks that every intermediate in a chain may certify the chain's subject.
 ///
-/// `presented` is what the peer showed beside its own certificate. Which of these the signature check used is not
-/// known here, so each that is none of the `roots` must have the right: nobody honest shows one that has not.
+/// `presented` holds the certificates that the peer sent besides its own. It is unknown here which of them
+/// the signature check used, so every one that is not in `roots` must be in scope. An honest peer sends no
+/// others.
 pub(super) fn check_issuers(
     certificate: &CertificateDer<'_>,
     presented: &[CertificateDer<'_>],
@@ -56,25 +57,25 @@ pub struct IssuedBy {
     pub holder: MemberId,
 }
 
-/// What a member's certificate and those above it say. No signature is checked here.
+/// The contents of a member's certificate chain. Signatures are not verified here.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChainSummary {
-    /// Whose it is.
+    /// The subject.
     pub id: SpiffeId,
     /// Serial number of the member's certificate.
     pub serial: Serial,
     /// The cluster's issuer, if one signed it.
     pub issuer: Option<IssuedBy>,
-    /// When all of them are valid.
+    /// The period in which all certificates of the chain are valid.
     pub validity: Validity,
 }
 
 impl ChainSummary {
-    /// Of certificates as they are shown: the member's first, then its cluster's issuer's if there is one, then
-    /// authorities'.
+    /// Summarises a chain in TLS order: the member's certificate, its cluster issuer's if there is one, then
+    /// the authorities'.
     ///
     /// # Errors
-    /// [`SpiffeError`] names what cannot be read.
+    /// [`SpiffeError`] if a certificate cannot be parsed.
     pub fn of(chain: &[CertificateDer<'_>]) -> Result<Self, SpiffeError> {
         let empty = || SpiffeError::Certificate { detail: "there is none".to_owned() };
         let (own, above) = chain.split_first().ok_or_else(empty)?;
@@ -93,7 +94,7 @@ impl ChainSummary {
         Ok(Self { id, serial, issuer, validity })
     }
 
-    /// Whether all certificates are valid at `time`.
+    /// Returns `true` if all certificates are valid at `time`.
     #[must_use]
     pub fn is_valid_at(&self, time: WallTime) -> bool {
         self.validity.not_before <= time && time <= self.validity.not_after

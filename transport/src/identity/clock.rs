@@ -1,4 +1,4 @@
-//! The time by which certificates and tokens are judged.
+//! The clock used to validate certificates and tokens.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -10,22 +10,23 @@ use rustls::pki_types::UnixTime;
 
 use super::files::{self, FileError};
 
-/// No machine that runs this lives before 2026: a wall clock that says so is wrong.
+/// A wall clock that shows a time before 2026 is known to be wrong.
 const EARLIEST: WallTime = WallTime(1_767_225_600_000);
-/// Between two notes of the time.
+/// Interval between writes of the current time to disk.
 const NOTE_EVERY: Duration = Duration::from_secs(300);
 
-/// A wall clock that never goes back behind the last time its owner wrote down.
+/// A wall clock that never goes back before the last persisted time.
 ///
-/// An edge node without a battery may boot in 1970, and then expired certificates would look valid. So time is the
-/// larger of the wall clock and of the floor, which the process raises to the last journalled time, and which goes on
-/// with the monotonic clock. While the wall clock is behind the floor, [`TrustClock::is_behind`] says so: «clock
-/// unknown». The real time is then later than what this clock shows, never earlier.
+/// An edge node without a clock battery may boot in 1970, when expired certificates would look valid. This
+/// clock therefore returns the later of the wall clock and a floor. The process raises the floor to the last
+/// persisted time, and the floor advances with the monotonic clock. While the wall clock is behind the floor,
+/// [`TrustClock::is_behind`] is true («clock unknown»); the real time is then later than this clock's, never
+/// earlier.
 #[derive(Clone)]
 pub struct TrustClock {
     wall: Arc<dyn Fn() -> WallTime + Send + Sync>,
     floor: Arc<Mutex<Floor>>,
-    /// Whether the floor goes on by itself.
+    /// True if the floor advances with the monotonic clock.
     runs: bool,
 }
 
@@ -36,13 +37,13 @@ struct Floor {
 }
 
 impl TrustClock {
-    /// Over the machine's wall clock, which is known to be wrong before 2026.
+    /// Creates a clock over the system's wall clock, with the floor at the start of 2026.
     #[must_use]
     pub fn system() -> Self {
         Self::system_off_by(0)
     }
 
-    /// The same over a wall clock that goes wrong by `seconds`: for drills and tests.
+    /// Like `system`, but with the wall clock offset by `seconds`. For drills and tests.
     #[must_use]
     pub fn system_off_by(seconds: i64) -> Self {
         let clock = Self::with_source(move || {
@@ -55,13 +56,13 @@ impl TrustClock {
         Self { runs: true, ..clock }
     }
 
-    /// Over any source of time: tests and simulators. Its floor stands still.
+    /// Creates a clock over any time source, for tests and simulators. Its floor does not advance.
     pub fn with_source(wall: impl Fn() -> WallTime + Send + Sync + 'static) -> Self {
         let floor = Floor { at: WallTime(0), since: Instant::now() };
         Self { wall: Arc::new(wall), floor: Arc::new(Mutex::new(floor)), runs: false }
     }
 
-    /// Declares that `time` has been: from now on, no earlier time is given. Never lowers the floor.
+    /// Raises the floor to `time`, so that no earlier time is returned from now on. Never lowers it.
     pub fn raise_floor(&self, time: WallTime) {
         let mut floor = self.floor.lock().unwrap_or_else(PoisonError::into_inner);
         if time > self.present(*floor) {
@@ -69,7 +70,7 @@ impl TrustClock {
         }
     }
 
-    /// Where a floor has come to by now.
+    /// Returns the floor, advanced by the time elapsed since it was set.
     fn present(&self, floor: Floor) -> WallTime {
         let run = if self.runs { floor.since.elapsed() } else { Duration::ZERO };
         WallTime(floor.at.0.saturating_add(u64::try_from(run.as_millis()).unwrap_or(u64::MAX)))
@@ -79,29 +80,29 @@ impl TrustClock {
         *self.floor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time.
+    /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> WallTime {
-        // The floor goes on only where the wall clock is wrong: two right clocks need not be compared.
+        // Use the advancing floor only while the wall clock is wrong; two correct clocks need no comparison.
         let (wall, floor) = ((self.wall)(), self.floor());
         if wall >= floor.at { wall } else { self.present(floor) }
     }
 
-    /// Whether the wall clock shows a time before the floor, so that the real time is unknown.
+    /// Returns `true` if the wall clock is before the floor, so that the real time is unknown.
     #[must_use]
     pub fn is_behind(&self) -> bool {
         (self.wall)() < self.floor().at
     }
 
-    /// The time at which certificates valid from `not_before` on are judged. What a trusted authority has dated has
-    /// been, if one's own clock cannot contradict.
+    /// Returns the time at which to validate a certificate that is valid from `not_before`. While the local
+    /// clock is unknown, a date signed by a trusted authority is assumed to have passed.
     pub(super) fn judging(&self, not_before: WallTime) -> WallTime {
         let now = self.now();
         if self.is_behind() { now.max(not_before) } else { now }
     }
 }
 
-/// A moment as certificate verifiers want it.
+/// Converts a time to the type that rustls verifiers take.
 pub(super) fn unix(time: WallTime) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_millis(time.0))
 }
@@ -118,7 +119,7 @@ impl fmt::Debug for TrustClock {
     }
 }
 
-/// The last time written down, for the next start.
+/// A file that persists the current time for the next start.
 #[derive(Debug)]
 pub struct ClockNote {
     path: PathBuf,
@@ -128,11 +129,12 @@ pub struct ClockNote {
 }
 
 impl ClockNote {
-    /// Reads the time noted at `path`, if any, raises the clock's floor to it, and notes the present time. So each life
-    /// of a process begins later than the one before, whatever the wall clock says.
+    /// Reads the time stored at `path`, if any, raises the clock's floor to it, and stores the current time.
+    /// Each life of a process therefore begins later than the previous one, regardless of the wall clock.
     ///
     /// # Errors
-    /// [`FileError`]: the file cannot be read or written. One that holds no number counts as none.
+    /// [`FileError`] if the file cannot be read or written. A file without a valid number is treated as
+    /// absent.
     pub fn open(path: &Path, clock: &TrustClock) -> Result<Self, FileError> {
         match files::read_private(path, 64) {
             Ok(content) => {
@@ -151,13 +153,13 @@ impl ClockNote {
         Ok(note)
     }
 
-    /// When the present life began: later than any earlier one.
+    /// Returns the start time of the current life, which is later than that of any earlier one.
     #[must_use]
     pub fn began(&self) -> WallTime {
         self.began
     }
 
-    /// Notes the time, if that is due.
+    /// Persists the current time, if a write is due.
     ///
     /// # Errors
     /// [`FileError`].

@@ -1,4 +1,4 @@
-//! What a member shows: its key, its certificate and the authority that issued it.
+//! A member's credentials: its key, its certificate and the issuing authority.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -21,13 +21,13 @@ use super::key::{KeyError, MemberKey, PEM_LEN_MAX};
 use super::spiffe::{SpiffeError, SpiffeId, TrustDomain};
 use super::tls::provider;
 
-/// Why key, certificate and authority do not go together.
+/// Error from assembling, saving or loading credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// The key.
+    /// The key cannot be loaded or used.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// The file.
+    /// Reading or writing the file failed.
     #[error(transparent)]
     File(#[from] FileError),
     /// The certificate names no member, or the authority is of another trust domain.
@@ -38,7 +38,7 @@ pub enum CredentialsError {
     NotAChain {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
     /// The certificate belongs to another key, or is not from this authority.
@@ -46,14 +46,14 @@ pub enum CredentialsError {
     Mismatch {
         /// The name in the certificate.
         id: SpiffeId,
-        /// What does not match.
+        /// Description of the mismatch.
         detail: String,
     },
 }
 
-/// A member's key, certificate and authority, checked to go together. Cheap to clone.
+/// A member's key, certificate and authority, verified to match. Cheap to clone.
 ///
-/// Whether the certificate is valid *now* is not checked here: an expired one may still be shown, for renewal.
+/// Expiry is not checked here: an expired certificate may still be presented for renewal.
 #[derive(Clone)]
 pub struct Credentials {
     id: SpiffeId,
@@ -65,18 +65,18 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Puts key, certificate and the authority's certificate together.
+    /// Assembles credentials from a key, its certificate and the authority's certificate.
     ///
     /// # Errors
-    /// [`CredentialsError`] that says what does not match.
+    /// [`CredentialsError`] describing the mismatch.
     pub fn new(key: &MemberKey, certificate: &[u8], ca: &[u8]) -> Result<Self, CredentialsError> {
         Self::with_issuer(key, certificate, None, ca)
     }
 
-    /// As [`Credentials::new`], with the certificate of the cluster's issuer if that one signed the member's.
+    /// Like [`Credentials::new`], with the cluster issuer's certificate if that issuer signed the member's.
     ///
     /// # Errors
-    /// [`CredentialsError`] that says what does not match.
+    /// [`CredentialsError`] describing the mismatch.
     pub fn with_issuer(
         key: &MemberKey,
         certificate: &[u8],
@@ -92,7 +92,7 @@ impl Credentials {
         let issuer = issuer.map(|der| CertificateDer::from(der).into_owned());
         let mut validity = validity_of(&certificate)?;
         if let Some(above) = &issuer {
-            // A chain is valid no longer than its shortest part.
+            // A chain expires with its first certificate to expire.
             validity.not_after = validity.not_after.min(validity_of(above)?.not_after);
         }
         check_issuers(&certificate, issuer.as_slice(), std::slice::from_ref(&ca))
@@ -126,7 +126,7 @@ impl Credentials {
         Ok(files::write_private(path, text.as_bytes())?)
     }
 
-    /// Reads what [`MemberKey::save`] and [`Credentials::save_certificates`] wrote.
+    /// Reads the files written by [`MemberKey::save`] and [`Credentials::save_certificates`].
     ///
     /// # Errors
     /// [`CredentialsError`].
@@ -145,7 +145,7 @@ impl Credentials {
         }
     }
 
-    /// Full name.
+    /// The member's SPIFFE id.
     #[must_use]
     pub fn id(&self) -> &SpiffeId {
         &self.id
@@ -175,13 +175,13 @@ impl Credentials {
         self.ca_key_hash
     }
 
-    /// When the certificate is valid.
+    /// The certificate's validity period.
     #[must_use]
     pub fn validity(&self) -> Validity {
         self.validity
     }
 
-    /// When to ask for a new certificate: at two thirds of its life.
+    /// Returns the time at which to renew the certificate: after two thirds of its lifetime.
     #[must_use]
     pub fn renew_at(&self) -> WallTime {
         let life = self.validity.not_after.0.saturating_sub(self.validity.not_before.0);
@@ -193,16 +193,17 @@ impl Credentials {
         self.reset_key
     }
 
-    /// The certificates shown: the member's, its cluster's issuer's if that signed it, and the authority's; DER.
+    /// The DER certificate chain: the member's, its cluster issuer's (if that signed it), and the
+    /// authority's.
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.certified.cert
     }
 
-    /// What the chain says.
+    /// Returns a summary of the chain.
     ///
     /// # Errors
-    /// [`SpiffeError`]; not for credentials that were made here.
+    /// [`SpiffeError`]; does not occur for credentials created by this crate.
     pub fn summary(&self) -> Result<ChainSummary, SpiffeError> {
         ChainSummary::of(self.chain())
     }
@@ -226,7 +227,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// When a certificate is valid.
+/// Returns a certificate's validity period.
 pub(super) fn validity_of(certificate: &[u8]) -> Result<Validity, SpiffeError> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|e| SpiffeError::Certificate { detail: e.to_string() })?;

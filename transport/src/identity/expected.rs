@@ -1,10 +1,10 @@
-//! Who is wanted at the other end.
+//! Constraints on the identity of a connection's peer.
 
 use std::fmt;
 
 use codeco_protocol::ids::{ClusterName, Identity, Role};
 
-/// Which members are acceptable as the peer of a connection.
+/// The set of members that are acceptable as the peer of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Expected {
     /// Any member of our trust domain.
@@ -16,12 +16,12 @@ pub enum Expected {
     NodeOf(ClusterName),
     /// Exactly this member.
     Id(Identity),
-    /// Any of these; nobody if empty.
+    /// Any of these; an empty list admits no member.
     OneOf(Vec<Expected>),
 }
 
 impl Expected {
-    /// Whether `identity` is acceptable.
+    /// Returns `true` if `identity` is acceptable.
     #[must_use]
     pub fn admits(&self, identity: &Identity) -> bool {
         match self {

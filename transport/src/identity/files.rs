@@ -1,24 +1,24 @@
-//! Files that must be private, whole and durable.
+//! Atomic, durable reads and writes of files that only their owner may access.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Why a file could not be read or written. After a failed write the old file is still there, whole.
+/// Error from reading or writing a file. After a failed write, the old file is intact.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     /// The operating system refused.
     #[error("cannot {action} {path}: {source}", path = path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Others may read or change a file that holds a secret.
+    /// Other users can read or change a file that holds a secret.
     #[error("{path} holds a secret, but its mode is {mode:04o}: run `chmod 600 {path}`", path = path.display())]
     TooOpen {
         /// The file.
@@ -26,7 +26,7 @@ pub enum FileError {
         /// Its permission bits.
         mode: u32,
     },
-    /// Larger than such a file ever is.
+    /// The file exceeds its size limit.
     #[error("{path} is larger than {max} bytes, which no such file is", path = path.display())]
     TooLarge {
         /// The file.
@@ -37,7 +37,7 @@ pub enum FileError {
 }
 
 impl FileError {
-    /// Whether the file simply is not there.
+    /// Returns `true` if the file does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
@@ -57,7 +57,7 @@ pub fn write_private(path: &Path, content: &[u8]) -> Result<(), FileError> {
         _ => Path::new("."),
     };
     let temporary = folder.join(format!(".{}.new", name.to_string_lossy()));
-    // What an earlier crash left; `create_new` below then never follows a link somebody planted.
+    // Remove any leftover from a crash. `create_new` below then never follows a planted symlink.
     match std::fs::remove_file(&temporary) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(failed("replace")(e)),
         _ => {}
@@ -75,10 +75,10 @@ pub fn write_private(path: &Path, content: &[u8]) -> Result<(), FileError> {
     File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync the folder of"))
 }
 
-/// Reads a file of at most `len_max` bytes that only its owner may touch.
+/// Reads a file of at most `len_max` bytes that only its owner may access.
 ///
 /// # Errors
-/// [`FileError`], also if others may read it.
+/// [`FileError`], also if other users can access the file.
 pub fn read_private(path: &Path, len_max: u64) -> Result<Vec<u8>, FileError> {
     let failed = |action| move |source: io::Error| FileError::Io { action, path: path.to_owned(), source };
     let file = File::open(path).map_err(failed("open"))?;

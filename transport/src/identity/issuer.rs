@@ -1,4 +1,5 @@
-//! The issuer of one cluster: it renews that cluster's nodes while nobody else can be reached.
+//! A cluster's issuer: an intermediate authority that renews the cluster's node certificates while no hub is
+//! reachable.
 
 use std::fmt;
 
@@ -11,24 +12,25 @@ use super::credentials::validity_of;
 use super::key::MemberKey;
 use super::spiffe::{IssuerId, SpiffeError, SpiffeId};
 
-/// Why key and certificate make no issuer.
+/// Error from assembling an issuer from a key and a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IssuerError {
-    /// The certificate names no cluster's issuer.
+    /// The certificate is not a cluster issuer's.
     #[error("not the certificate of a cluster's issuer: {0}")]
     Name(#[from] SpiffeError),
-    /// It cannot sign with this key.
+    /// The certificate cannot issue with this key.
     #[error("the certificate of the issuer of cluster {cluster} cannot be used: {detail}")]
     Unusable {
         /// The cluster.
         cluster: ClusterName,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
 }
 
-/// The key and the certificate of a cluster's issuer. The authority issues the certificate
-/// ([`Ca::issue_for_cluster`](super::Ca::issue_for_cluster)); the key never leaves its maker.
+/// The key and certificate of a cluster's issuer. The authority issues the certificate
+/// ([`Ca::issue_for_cluster`](super::Ca::issue_for_cluster)); the key never leaves the member that generated
+/// it.
 pub struct ClusterIssuer {
     id: IssuerId,
     key: MemberKey,
@@ -37,8 +39,8 @@ pub struct ClusterIssuer {
 }
 
 impl ClusterIssuer {
-    /// Puts key and certificate (DER) together. That the certificate is the authority's is judged by everybody who is
-    /// shown it, and first by the node that puts its credentials together.
+    /// Assembles an issuer from a key and a DER certificate. The authority's signature is not verified here.
+    /// It is verified when a node assembles its credentials, and by every peer.
     ///
     /// # Errors
     /// [`IssuerError`].
@@ -57,11 +59,11 @@ impl ClusterIssuer {
         Ok(Self { key, certificate: CertificateDer::from(certificate).into_owned(), validity, id })
     }
 
-    /// Certifies node `member` of this cluster as the holder of the key in `request` (PKCS#10, DER). The certificate
-    /// ends with the issuer's own at the latest, because the chain does.
+    /// Certifies node `member` of this cluster as the holder of the key in `request` (PKCS#10, DER). The
+    /// certificate expires no later than the issuer's own, because the chain would.
     ///
     /// # Errors
-    /// [`IssueError`]; [`IssueError::BadValidity`] also if the issuer itself has expired by the asked beginning.
+    /// [`IssueError`]; [`IssueError::BadValidity`] also if the issuer expires before the requested start.
     pub fn issue(
         &self,
         request: &[u8],
@@ -90,13 +92,13 @@ impl ClusterIssuer {
         &self.id.cluster
     }
 
-    /// Its certificate, DER, which its nodes show beside their own.
+    /// The issuer's DER certificate, which its nodes present with their own.
     #[must_use]
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
-    /// When it may issue.
+    /// The period in which it may issue.
     #[must_use]
     pub fn validity(&self) -> Validity {
         self.validity
@@ -139,7 +141,7 @@ mod tests {
         (ca, ClusterIssuer::new(key, &der).unwrap())
     }
 
-    /// What a stolen issuer's key can sign, whatever our own code refuses to.
+    /// Signs a certificate as a thief of the issuer's key could, bypassing the issuer's own checks.
     fn forge(issuer: &ClusterIssuer, role: Role) -> (MemberKey, Vec<u8>) {
         let key = MemberKey::generate().unwrap();
         let id = SpiffeId {

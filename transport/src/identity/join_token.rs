@@ -1,4 +1,4 @@
-//! Invitations: one text that an operator copies to a new node.
+//! Join tokens: a single string that an operator copies to a new node.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,16 +15,16 @@ use subtle::ConstantTimeEq;
 
 use super::ca::KeyHash;
 
-/// How every token starts, with the version of its form.
+/// Prefix of every token, including the format version.
 const PREFIX: &str = "codeco1.";
 
-/// A checksum of this many bytes tells a mistyped token from a refused one.
+/// Length in bytes of the checksum that distinguishes a mistyped token from a refused one.
 const CHECKSUM_LEN: usize = 4;
 
-/// Longest text looked at. An honest token has about 230 characters.
+/// Maximum length of a token string. A normal token has about 230 characters.
 const TEXT_LEN_MAX: usize = 512;
 
-/// Names a token, without giving anything away: safe to log.
+/// Identifies a token without revealing its secret; safe to log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct TokenId(pub u64);
 
@@ -58,7 +58,7 @@ impl TokenSecret {
         Ok(Self(bytes))
     }
 
-    /// SHA-256 of the secret, which is all an issuer keeps.
+    /// Returns the SHA-256 of the secret. The issuer stores only this hash.
     pub(super) fn hash(&self) -> [u8; 32] {
         Sha256::digest(self.0).into()
     }
@@ -78,13 +78,13 @@ impl fmt::Debug for TokenSecret {
     }
 }
 
-/// Why a text is not a join token.
+/// Error from parsing a join token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JoinTokenError {
-    /// Does not start like one.
+    /// The prefix is missing.
     #[error("a join token starts with `{PREFIX}`: copy it whole, as `codeco token create` printed it")]
     Prefix,
-    /// Longer than any.
+    /// The string is too long.
     #[error("a join token has at most {TEXT_LEN_MAX} characters, but this text has {len}")]
     TooLong {
         /// Length found.
@@ -93,23 +93,23 @@ pub enum JoinTokenError {
     /// Mistyped or cut off.
     #[error("the join token was changed or cut off on its way ({detail}): copy it again")]
     Damaged {
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
 }
 
-/// An invitation to join: names the authority to trust, and carries the secret that proves it.
+/// An invitation to join: the authority to trust, and the secret that proves the invitation.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct JoinToken {
-    /// Names the token.
+    /// The token's id.
     pub id: TokenId,
-    /// Proves that one was invited; works once.
+    /// Proves the invitation; works once.
     pub secret: TokenSecret,
     /// The authority to trust.
     pub ca: KeyHash,
-    /// What the bearer becomes.
+    /// The role that the bearer gets.
     pub scope: Role,
-    /// Until when it can be used.
+    /// Expiry time.
     pub expires: WallTime,
 }
 
@@ -120,7 +120,7 @@ impl WireMessage for JoinToken {
 }
 
 impl JoinToken {
-    /// The text to hand over. It contains the secret, hence no `Display`.
+    /// Returns the token as a string. It contains the secret, so there is no `Display` implementation.
     #[must_use]
     pub fn to_text(&self) -> String {
         // A token is far below its limit, so encoding cannot fail; an empty one would be refused as damaged.

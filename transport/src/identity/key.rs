@@ -1,4 +1,4 @@
-//! A member's key: made where it is used, and never sent anywhere.
+//! A member's private key, which is generated locally and never sent anywhere.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -12,24 +12,24 @@ use super::files::{self, FileError};
 /// Longest key or certificate file read, in bytes.
 pub(super) const PEM_LEN_MAX: u64 = 64 << 10;
 
-/// Why a key could not be made, saved, loaded or used.
+/// Error from generating, saving, loading or using a key.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// The file.
+    /// Reading or writing the file failed.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The file is no key of ours.
+    /// The file does not contain an Ed25519 private key.
     #[error("{path} holds no Ed25519 private key in PEM: {detail}", path = path.display())]
     NotAKey {
         /// The file.
         path: PathBuf,
-        /// What the parser said.
+        /// The parser's error message.
         detail: String,
     },
     /// The cryptographic library failed.
     #[error("cannot make a key or a signing request: {detail}")]
     Crypto {
-        /// What the library said.
+        /// The library's error message.
         detail: String,
     },
 }
@@ -61,7 +61,7 @@ impl MemberKey {
     /// Reads a key written by [`MemberKey::save`].
     ///
     /// # Errors
-    /// [`KeyError::File`] also if others may read it, [`KeyError::NotAKey`].
+    /// [`KeyError::File`], also if other users can read the file, or [`KeyError::NotAKey`].
     pub fn load(path: &Path) -> Result<Self, KeyError> {
         let content = files::read_private(path, PEM_LEN_MAX)?;
         let pair =
@@ -81,8 +81,8 @@ impl MemberKey {
         SigningKey::sign(&self.pair, document).map_err(|e| KeyError::Crypto { detail: e.to_string() })
     }
 
-    /// A signing request (PKCS#10, DER). It carries the public key and proves possession; it asks for no names, as
-    /// the issuer decides those.
+    /// Returns a signing request (PKCS#10, DER). It carries the public key and proves possession. It requests
+    /// no names, because the issuer chooses them.
     ///
     /// # Errors
     /// [`KeyError::Crypto`].
@@ -100,7 +100,7 @@ impl MemberKey {
         self.pair.public_key_raw()
     }
 
-    /// A secret for another purpose, which tells nothing about the key.
+    /// Derives a secret for `purpose` that reveals nothing about the key.
     pub(super) fn derive(&self, purpose: &[u8]) -> [u8; 32] {
         let mut hash = Sha256::new();
         hash.update(self.pair.serialized_der());

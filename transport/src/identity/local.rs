@@ -1,4 +1,5 @@
-//! A cluster's issuer where it is used: what it needs to renew members while no hub can be reached, and its file.
+//! The cluster issuer held by this member: it renews certificates while no hub is reachable, and is stored in
+//! one file.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,29 +16,29 @@ use super::key::{MemberKey, PEM_LEN_MAX};
 use super::renewal::RenewGrant;
 use super::trust::SignedTrust;
 
-/// First words of the line in the file that says how long members' certificates live.
+/// Prefix of the line in the file that holds the lifetime of member certificates.
 const LIFE_LINE: &str = "certificates live, in milliseconds: ";
 
-/// Why there is no issuer, or it issues nothing.
+/// Error from loading the local issuer.
 #[derive(Debug, thiserror::Error)]
 pub enum LocalIssuerError {
-    /// The file.
+    /// Reading the file failed.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The file is not what [`LocalIssuer::save`] wrote.
+    /// The file is not in the format that [`LocalIssuer::save`] writes.
     #[error("{path} does not hold a cluster's issuer (key, certificate and authority's certificate, PEM): {detail}", path = path.display())]
     NotAnIssuer {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
-    /// Key and certificate make none.
+    /// The key and certificate do not form an issuer.
     #[error(transparent)]
     Issuer(#[from] IssuerError),
 }
 
-/// See the module.
+/// A cluster issuer, with the authority's certificate and the lifetime of the certificates it issues.
 #[derive(Debug)]
 pub struct LocalIssuer {
     issuer: ClusterIssuer,
@@ -46,7 +47,8 @@ pub struct LocalIssuer {
 }
 
 impl LocalIssuer {
-    /// Puts together what a hub has granted to the holder of `key`; `None` if it has granted no issuer.
+    /// Builds the issuer that a hub granted to the holder of `key`. Returns `None` if the grant contains no
+    /// issuer.
     ///
     /// # Errors
     /// [`IssuerError`].
@@ -68,10 +70,10 @@ impl LocalIssuer {
         files::write_private(path, text.as_bytes())
     }
 
-    /// Reads what [`LocalIssuer::save`] wrote; `None` if there is no such file.
+    /// Reads a file written by [`LocalIssuer::save`]. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// [`LocalIssuerError`], also if others may read it.
+    /// [`LocalIssuerError`], also if other users can read the file.
     pub fn load(path: &Path) -> Result<Option<Self>, LocalIssuerError> {
         let content = match files::read_private(path, PEM_LEN_MAX) {
             Ok(content) => content,
@@ -106,17 +108,18 @@ impl LocalIssuer {
         &self.ca
     }
 
-    /// Whether half of its life is over, so that a hub is to be asked for another.
+    /// Returns `true` if half of the issuer's lifetime is over, so it should be renewed at a hub.
     #[must_use]
     pub fn is_due(&self, now: WallTime) -> bool {
         let Validity { not_before, not_after } = self.issuer.validity();
         now.0 >= not_before.0 + not_after.0.saturating_sub(not_before.0) / 2
     }
 
-    /// A fresh certificate for `member`.
+    /// Issues a new certificate for `member`.
     ///
     /// # Errors
-    /// Why not, for people: it is no node of this cluster, or the issuer itself has expired.
+    /// Returns a human-readable reason if `member` is not a node of this cluster, or if the issuer has
+    /// expired.
     pub fn renew(
         &self,
         request: &[u8],

@@ -1,4 +1,4 @@
-//! Who somebody is, and how one becomes somebody.
+//! Member identity: certificates, join tokens, renewal, revocation.
 //!
 //! Every member holds an Ed25519 key of its own and a certificate that binds it to one SPIFFE id,
 //! `spiffe://<trust-domain>/cluster/<c>/node/<uuid>` or `spiffe://<trust-domain>/hub/<uuid>`. Role and cluster are
@@ -8,19 +8,19 @@
 //! | file | concept |
 //! |---|---|
 //! | `spiffe` | the id in a certificate, strictly parsed |
-//! | `clock` | the time certificates and tokens are judged by |
+//! | `clock` | the clock used to validate certificates and tokens |
 //! | `files` | private files, written atomically |
 //! | `key` | a member's key |
 //! | `ca` | the certificate authority of a trust domain |
 //! | `issuer`, `local` | the issuer of one cluster, which renews that cluster's own nodes |
-//! | `chain` | what an issuer between authority and member may sign |
-//! | `credentials` | key, certificate and authority together: what a member shows |
+//! | `chain` | scope checks for intermediate issuers |
+//! | `credentials` | a member's key, certificate and authority |
 //! | `join_token`, `token_book` | invitations, and the issuer's record of them |
 //! | `registrar` | the issuer's side of joining |
 //! | `renewal` | fresh certificates for members, from a hub or from their cluster's issuer |
 //! | `serial` | serial numbers |
-//! | `trust` | which authorities are trusted, and what was revoked |
-//! | `expected`, `tls` | who is wanted at the other end, and the TLS configurations that insist on it |
+//! | `trust` | trusted authorities and revocations |
+//! | `expected`, `tls` | constraints on the peer, and TLS configurations that enforce them |
 
 mod ca;
 mod chain;

@@ -1,4 +1,4 @@
-//! The issuer's side of joining: a token and a signing request in, a certificate out.
+//! The issuer's side of joining: exchanges a token and a signing request for a certificate.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -15,14 +15,14 @@ use super::clock::TrustClock;
 use super::join_token::{JoinToken, TokenId, TokenSecret};
 use super::token_book::{Invitation, RedeemError, TokenBook, TokenBookError};
 
-/// Asks to become a member.
+/// A request to become a member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct JoinRequest {
-    /// The token shown.
+    /// Id of the token.
     pub token: TokenId,
-    /// Its secret.
+    /// The token's secret.
     pub secret: TokenSecret,
-    /// PKCS#10 request, DER: only its public key counts.
+    /// PKCS#10 request, DER. Only its public key is used.
     pub signing_request: Vec<u8>,
 }
 
@@ -35,11 +35,11 @@ impl WireMessage for JoinRequest {
 /// Answer to a [`JoinRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum JoinReply {
-    /// Welcome.
+    /// The member is admitted.
     Granted(JoinGrant),
-    /// No.
+    /// The request is refused.
     Refused(JoinRefusal),
-    /// Welcome, and you found the electorate of your cluster: you vote alone at first.
+    /// The member is admitted and founds its cluster's electorate, initially as the only voter.
     Founder(JoinGrant),
 }
 
@@ -49,7 +49,7 @@ impl WireMessage for JoinReply {
     codeco_protocol::codec!();
 }
 
-/// What a new member gets.
+/// The certificates that a new member receives.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct JoinGrant {
     /// Name of the trust domain.
@@ -60,16 +60,16 @@ pub struct JoinGrant {
     pub ca: Vec<u8>,
 }
 
-/// Why a join was refused, as a stable code.
+/// Stable code for the reason of a refused join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum JoinRefusalCode {
-    /// Nobody here knows the token.
+    /// The token is unknown to this issuer.
     UnknownToken,
-    /// It was used before.
+    /// The token was already used.
     UsedToken,
-    /// It has expired.
+    /// The token has expired.
     ExpiredToken,
-    /// Its secret is wrong.
+    /// The token's secret is wrong.
     WrongSecret,
     /// The signing request is not acceptable.
     BadSigningRequest,
@@ -77,13 +77,13 @@ pub enum JoinRefusalCode {
     Unavailable,
 }
 
-/// Why a join was refused.
+/// The reason why a join was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 #[error("{detail}")]
 pub struct JoinRefusal {
-    /// For programs.
+    /// Machine-readable reason.
     pub code: JoinRefusalCode,
-    /// For people.
+    /// Human-readable reason.
     pub detail: String,
 }
 
@@ -110,18 +110,18 @@ impl From<IssueError> for JoinRefusal {
     }
 }
 
-/// Decides about requests to join.
+/// Handles join requests.
 #[async_trait]
 pub trait JoinHandler: Send + Sync + fmt::Debug + 'static {
-    /// Answers `request`, which came from `peer`. Called once per connection, many at a time; may be dropped at the
-    /// transport's deadline.
+    /// Answers `request` from `peer`. Called once per connection, concurrently. The future may be dropped at
+    /// the transport's deadline.
     async fn join(&self, peer: SocketAddr, request: JoinRequest) -> Result<JoinGrant, JoinRefusal>;
 
-    /// Whether a member that a token has just made founds the electorate of its cluster.
+    /// Returns `true` if `member`, just admitted with `token`, founds its cluster's electorate.
     fn founds(&self, token: TokenId, member: MemberId) -> bool;
 }
 
-/// Admits members with an authority of its own and a book of tokens. Cheap to clone.
+/// Admits members, using a local authority and a token book. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Registrar {
     ca: Arc<RwLock<Arc<Ca>>>,
@@ -131,7 +131,7 @@ pub struct Registrar {
 }
 
 impl Registrar {
-    /// Issues certificates that live for `life`.
+    /// Creates a registrar that issues certificates with lifetime `life`.
     #[must_use]
     pub fn new(ca: Arc<Ca>, book: TokenBook, clock: TrustClock, life: Duration) -> Self {
         Self { ca: Arc::new(RwLock::new(ca)), book: Arc::new(Mutex::new(book)), clock, life }
@@ -143,13 +143,13 @@ impl Registrar {
         Arc::clone(&self.ca.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Another authority issues from now on. Tokens given out before name the former one, and are refused by those who
-    /// bear them.
+    /// Switches to another authority. Existing tokens pin the old one, so their bearers will reject this
+    /// issuer.
     pub fn set_ca(&self, ca: Arc<Ca>) {
         *self.ca.write().unwrap_or_else(PoisonError::into_inner) = ca;
     }
 
-    /// Makes a token that works once, for `life`. Writes to disk.
+    /// Creates a single-use token that is valid for `life`. Writes to disk.
     ///
     /// # Errors
     /// [`TokenBookError`].
@@ -157,8 +157,8 @@ impl Registrar {
         self.invite(scope, Invitation::default(), life)
     }
 
-    /// The same, for as many members as the invitation says. Whoever has the first of them found the electorate of its
-    /// cluster says that there is none: of two in one cluster each would follow its own lead.
+    /// Creates a token for as many members as `invitation` allows. If `invitation.founds` is set, the caller
+    /// must ensure that the cluster has no electorate yet: two electorates would each follow their own lead.
     ///
     /// # Errors
     /// [`TokenBookError`].
@@ -176,12 +176,12 @@ impl Registrar {
         with(&mut self.book.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Redeems the token, then issues a certificate for a new identity of its scope; for the same one to a bearer that
-    /// asks again with the same key, because the answer was lost. Writes to disk.
+    /// Redeems the token and issues a certificate for a new identity in its scope. A bearer that retries with
+    /// the same key, because the answer was lost, gets the same identity. Writes to disk.
     ///
     /// # Errors
-    /// [`JoinRefusal`]. A bad signing request is found before the token is touched; any other failure after the
-    /// token was redeemed leaves it to that key, or, where that could not be written down, to nobody.
+    /// [`JoinRefusal`]. A bad signing request is detected before the token is used. After any later failure,
+    /// the redeemed use belongs to that key, or is lost if it could not be persisted.
     pub fn admit(&self, request: &JoinRequest) -> Result<JoinGrant, JoinRefusal> {
         let now = self.clock.now();
         let validity = Validity::starting(now, self.life);

@@ -1,4 +1,4 @@
-//! Fresh certificates for members, from a hub or from their cluster's issuer.
+//! Certificate renewal, by a hub or by the cluster's issuer.
 
 use std::fmt;
 
@@ -12,12 +12,13 @@ use super::credentials::{Credentials, CredentialsError};
 use super::key::MemberKey;
 use super::trust::SignedTrust;
 
-/// Asks for a fresh certificate. For whom is said by the certificate shown, which may have expired.
+/// A request for a new certificate. The TLS client certificate, which may have expired, identifies the
+/// member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RenewRequest {
-    /// PKCS#10 request, DER: only its public key counts.
+    /// PKCS#10 request, DER. Only its public key is used.
     pub signing_request: Vec<u8>,
-    /// Another one, for the key with which the asker would like to certify the nodes of its cluster.
+    /// A second PKCS#10 request, if the member also wants to become an issuer for its cluster.
     pub issuer_request: Option<Vec<u8>>,
 }
 
@@ -27,25 +28,25 @@ impl WireMessage for RenewRequest {
     codeco_protocol::codec!();
 }
 
-/// What a member gets.
+/// The result of a successful renewal.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RenewGrant {
-    /// Its certificate, DER.
+    /// The new certificate, DER.
     pub certificate: Vec<u8>,
     /// The certificate of the cluster's issuer, if that signed it, DER.
     pub issuer: Option<Vec<u8>>,
     /// The authority's certificate, DER.
     pub ca: Vec<u8>,
-    /// The certificate that makes the asker an issuer, DER; only if it asked, and is entitled.
+    /// An issuer certificate for the member, DER. Present only if it asked for one and is entitled to it.
     pub made_issuer: Option<Vec<u8>>,
-    /// How long certificates live in this fleet, in milliseconds.
+    /// Lifetime of certificates in this fleet, in milliseconds.
     pub life_ms: u64,
-    /// Authorities and revocations, if anything was ever said of them.
+    /// The signed trust list, if one has ever been published.
     pub trust: Option<SignedTrust>,
 }
 
 impl RenewGrant {
-    /// The credentials it makes with `key`.
+    /// Combines this grant with `key` into credentials.
     ///
     /// # Errors
     /// [`CredentialsError`].
@@ -57,9 +58,9 @@ impl RenewGrant {
 /// Answer to a [`RenewRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum RenewReply {
-    /// Here it is.
+    /// The renewal is granted.
     Granted(Box<RenewGrant>),
-    /// No, and why, for people.
+    /// The renewal is refused, with a human-readable reason.
     Refused(String),
 }
 
@@ -69,12 +70,12 @@ impl WireMessage for RenewReply {
     codeco_protocol::codec!();
 }
 
-/// Who asks.
+/// The authenticated member that requests a renewal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asker {
-    /// Its chain, verified, not revoked.
+    /// The member's chain, verified and not revoked.
     pub chain: ChainSummary,
-    /// Whether its certificate has expired.
+    /// True if its certificate has expired.
     pub expired: bool,
 }
 
@@ -86,10 +87,11 @@ impl Asker {
     }
 }
 
-/// Decides about requests for fresh certificates.
+/// Handles renewal requests.
 #[async_trait]
 pub trait RenewHandler: Send + Sync + fmt::Debug + 'static {
-    /// Answers `request`; an error is why not, for people. May be dropped at the transport's deadline.
+    /// Answers `request`. An error is a human-readable reason. The future may be dropped at the transport's
+    /// deadline.
     async fn renew(&self, asker: Asker, request: RenewRequest) -> Result<RenewGrant, String>;
 }
 

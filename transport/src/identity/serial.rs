@@ -8,7 +8,8 @@ use super::spiffe::SpiffeError;
 /// Reads the serial number of a DER certificate.
 ///
 /// # Errors
-/// [`SpiffeError::Certificate`] if it is none, or has a serial number of more than 16 bytes.
+/// [`SpiffeError::Certificate`] if the certificate cannot be parsed, or its serial number exceeds 16
+/// bytes.
 pub fn serial_of(certificate: &[u8]) -> Result<Serial, SpiffeError> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|e| SpiffeError::Certificate { detail: e.to_string() })?;

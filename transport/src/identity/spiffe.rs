@@ -13,7 +13,7 @@ const SCHEME: &str = "spiffe://";
 /// Longest trust domain accepted, in bytes (SPIFFE-ID §2.1).
 const TRUST_DOMAIN_LEN_MAX: usize = 255;
 
-/// Why a text or a certificate names no member.
+/// Error from parsing a SPIFFE id from a string or a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SpiffeError {
     /// Not a trust domain.
@@ -22,7 +22,7 @@ pub enum SpiffeError {
          (SPIFFE-ID §2.1)"
     )]
     TrustDomain {
-        /// What was found, cut to 80 characters.
+        /// The input, truncated to 80 characters.
         found: String,
     },
     /// Not the id of a member.
@@ -31,19 +31,19 @@ pub enum SpiffeError {
          or spiffe://<trust-domain>/hub/<uuid>"
     )]
     Id {
-        /// What was found, cut to 200 characters.
+        /// The input, truncated to 200 characters.
         found: String,
     },
     /// Not the issuer of a cluster.
     #[error("{found:?} names no issuer: expected spiffe://<trust-domain>/cluster/<cluster>/issuer/<uuid>")]
     Issuer {
-        /// What was found, cut to 200 characters.
+        /// The input, truncated to 200 characters.
         found: String,
     },
     /// Not an X.509 certificate.
     #[error("the certificate cannot be read: {detail}")]
     Certificate {
-        /// What the parser said.
+        /// The parser's error message.
         detail: String,
     },
     /// No URI, or several.
@@ -55,9 +55,9 @@ pub enum SpiffeError {
     /// A member of another trust domain.
     #[error("the certificate is for trust domain {found}, not for {expected}")]
     OtherTrustDomain {
-        /// The certificate's.
+        /// The certificate's trust domain.
         found: TrustDomain,
-        /// Ours.
+        /// Our trust domain.
         expected: TrustDomain,
     },
 }
@@ -66,14 +66,14 @@ fn cut(text: &str, len: usize) -> String {
     text.chars().take(len).collect()
 }
 
-/// A trust domain: everybody whose certificates come from one authority.
+/// A trust domain: all members whose certificates chain to one authority.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TrustDomain(String);
 
 impl TrustDomain {
     /// Checks `text` against SPIFFE-ID §2.1.
     ///
-    /// # Errors
+    /// [`SpiffeError::TrustDomain`] with the rejected input.
     /// [`SpiffeError::TrustDomain`] with what was found.
     pub fn new(text: impl Into<String>) -> Result<Self, SpiffeError> {
         let text = text.into();
@@ -94,7 +94,7 @@ impl TrustDomain {
         format!("{SCHEME}{self}")
     }
 
-    /// The trust domain whose authority a certificate belongs to.
+    /// Returns the trust domain named in an authority's certificate.
     pub(super) fn of_authority(certificate: &[u8]) -> Result<Self, SpiffeError> {
         let uri = only_uri(certificate)?;
         match uri.strip_prefix(SCHEME) {
@@ -123,8 +123,9 @@ impl FromStr for TrustDomain {
     }
 }
 
-/// The name of a cluster's issuer, `spiffe://<trust-domain>/cluster/<cluster>/issuer/<uuid>`: it may speak for the nodes
-/// of that cluster and for nothing else. The uuid is the member that holds its key: what it signed falls with it.
+/// The id of a cluster's issuer, `spiffe://<trust-domain>/cluster/<cluster>/issuer/<uuid>`. It may certify
+/// only that cluster's nodes. The uuid is the member that holds the key; revoking that member revokes
+/// everything it signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct IssuerId {
     pub(super) trust_domain: TrustDomain,
@@ -140,7 +141,7 @@ impl IssuerId {
         let rest = path.strip_prefix("cluster/").ok_or_else(bad)?;
         let (cluster, holder) = rest.split_once("/issuer/").ok_or_else(bad)?;
         let uuid: MemberId = holder.parse().map_err(|_| bad())?;
-        // The one canonical spelling, as in the ids of members.
+        // Accept only the canonical spelling, as for member ids.
         if uuid.to_string() != holder {
             return Err(bad());
         }
@@ -151,7 +152,7 @@ impl IssuerId {
         })
     }
 
-    /// Whether this issuer may name `id`: a node of its own cluster, never a hub.
+    /// Returns `true` if this issuer may certify `id`: a node of its own cluster, never a hub.
     pub(super) fn may_name(&self, id: &SpiffeId) -> bool {
         self.trust_domain == id.trust_domain
             && matches!(&id.identity.role, Role::Node(cluster) if *cluster == self.cluster)
@@ -177,7 +178,7 @@ impl SpiffeId {
     /// Reads the id from a certificate, which must have exactly one URI name. The signature is not checked here.
     ///
     /// # Errors
-    /// [`SpiffeError`] that says what the certificate has instead.
+    /// [`SpiffeError`] describing the certificate's actual contents.
     pub fn of_certificate(certificate: &[u8]) -> Result<Self, SpiffeError> {
         only_uri(certificate)?.parse()
     }
@@ -210,7 +211,7 @@ impl fmt::Debug for SpiffeId {
 impl FromStr for SpiffeId {
     type Err = SpiffeError;
 
-    /// Strict: one spelling per id, so that equal ids are equal texts.
+    /// Accepts only the canonical spelling, so that equal ids are equal strings.
     fn from_str(text: &str) -> Result<Self, SpiffeError> {
         let bad = || SpiffeError::Id { found: cut(text, 200) };
         let (domain, path) = text.strip_prefix(SCHEME).and_then(|t| t.split_once('/')).ok_or_else(bad)?;

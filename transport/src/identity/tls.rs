@@ -1,8 +1,9 @@
-//! TLS configurations that know members instead of host names.
+//! TLS configurations that authenticate members by SPIFFE id instead of host name.
 //!
-//! A peer is judged by its certificate chain, its SPIFFE id and whether that id is wanted here. Host names play no
-//! part. TLS 1.3 only, always with the same explicit provider. Sessions are never resumed: a resumed session is not
-//! judged again, and would outlive the certificate and the expectation it was made under.
+//! A peer is verified by its certificate chain and its SPIFFE id, which must match the expected peer. Host
+//! names are ignored. Only TLS 1.3 is used, always with the same explicit provider. Session resumption is
+//! disabled: a resumed session is not verified again, so it would outlive its certificate and its peer
+//! constraint.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
@@ -31,17 +32,17 @@ use super::trust::Trust;
 /// Application protocol between members.
 pub const ALPN_MEMBER: &[u8] = b"codeco/1";
 
-/// Application protocol of those who want to become members.
+/// Application protocol for joining.
 pub const ALPN_JOIN: &[u8] = b"codeco-join/1";
 
-/// Application protocol of members that want a fresh certificate; the one they show may have expired.
+/// Application protocol for certificate renewal. The client certificate may have expired.
 pub const ALPN_RENEW: &[u8] = b"codeco-renew/1";
 
-/// Why a TLS configuration cannot be made: a bug or an unusable authority.
+/// Error from building a TLS configuration: a bug or an unusable authority.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot configure TLS: {detail}")]
 pub struct TlsError {
-    /// What the library said.
+    /// The library's error message.
     pub detail: String,
 }
 
@@ -59,7 +60,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     PROVIDER.clone()
 }
 
-/// The credentials in use, which renewal replaces while connections live on.
+/// The credentials in use. Renewal replaces them without affecting open connections.
 #[derive(Debug)]
 pub struct CredentialsSlot(RwLock<Credentials>);
 
@@ -76,7 +77,7 @@ impl CredentialsSlot {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// New connections show `credentials` from now on.
+    /// Replaces the credentials for new connections.
     pub fn set(&self, credentials: Credentials) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = credentials;
     }
@@ -98,11 +99,11 @@ impl ResolvesClientCert for CredentialsSlot {
     }
 }
 
-/// Configuration for accepting members, under [`ALPN_RENEW`] those that want a fresh certificate, and under
-/// [`ALPN_JOIN`] those without one. Whoever shows a certificate must be admitted by `admits`.
+/// Builds the server configuration for members, for renewals ([`ALPN_RENEW`]) and for joins without a
+/// certificate ([`ALPN_JOIN`]). A client that presents a certificate must match `admits`.
 ///
-/// For the caller to check after the handshake: that members do show one, and that it has not expired unless they are
-/// here to renew it.
+/// After the handshake, the caller must check that a member did present a certificate, and that it has not
+/// expired unless the connection is for renewal.
 ///
 /// # Errors
 /// [`TlsError`].
@@ -144,8 +145,9 @@ pub fn member_client_config(
     Ok(config)
 }
 
-/// Configuration for joining: the server must present the authority whose key `pin` names, a certificate from it,
-/// and an identity that is `expected` (of whatever trust domain that authority is for). We show no certificate.
+/// Builds the client configuration for joining, without a client certificate. The server must present the
+/// authority whose key matches `pin`, a certificate from that authority, and an identity in its trust domain
+/// that matches `expected`.
 ///
 /// # Errors
 /// [`TlsError`].
@@ -157,7 +159,7 @@ pub fn join_client_config(
     pinned_client_config(vec![pin], clock, expected)
 }
 
-/// The same, where any of several authorities will do: while one hands over to another.
+/// Like `join_client_config`, but accepts any of several authorities, as needed during a hand-over.
 ///
 /// # Errors
 /// [`TlsError`].
@@ -188,13 +190,13 @@ fn finish_client(config: &mut ClientConfig, alpn: &[u8]) {
     config.resumption = Resumption::disabled();
 }
 
-/// A peer whose certificate is genuine, but who is not wanted here.
+/// Error for a peer with a genuine certificate but an unacceptable identity.
 #[derive(thiserror::Error)]
 #[error("{0}")]
 struct NotWanted(String);
 
 impl fmt::Debug for NotWanted {
-    /// rustls prints errors of others with `Debug`: keep it readable.
+    /// rustls prints custom errors with `Debug`, so keep it readable.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -204,8 +206,9 @@ fn not_wanted(detail: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(NotWanted(detail)))).into()
 }
 
-/// A signature that does not verify comes from another authority of the same name, and a chain of the wrong shape from
-/// a member that plays authority. Either way our authority did not issue this.
+/// Maps signature and chain errors to `UnknownIssuer`. A bad signature comes from another authority with the
+/// same name, and a malformed chain from a member posing as an authority. In both cases our authority did not
+/// issue it.
 fn foreign_if_forged(error: Error) -> Error {
     match error {
         Error::InvalidCertificate(CertificateError::BadSignature | CertificateError::Other(_)) => {
@@ -246,7 +249,7 @@ pub(super) fn verify_chain(
     .map_err(foreign_if_forged)
 }
 
-/// TLS 1.2 is never offered, so a signature of it is a protocol violation.
+/// TLS 1.2 is never offered, so a TLS 1.2 signature is a protocol violation.
 fn refuse_tls12() -> Error {
     PeerIncompatible::ServerDoesNotSupportTls12Or13.into()
 }
@@ -259,7 +262,7 @@ fn tls13_signature(
     verify_tls13_signature(message, certificate, signature, &provider().signature_verification_algorithms)
 }
 
-/// Judges members of our own trust domain, whichever side they are on.
+/// Verifies members of our trust domain, as clients or as servers.
 #[derive(Debug)]
 struct MemberVerifier {
     trust: Trust,
@@ -268,7 +271,7 @@ struct MemberVerifier {
 }
 
 impl MemberVerifier {
-    /// Everything but signatures and time.
+    /// Checks everything except signatures and validity periods.
     fn check(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -285,7 +288,8 @@ impl MemberVerifier {
     }
 }
 
-/// What a chain says; one that cannot be read is for the verifier of signatures to name.
+/// Summarises a presented chain. Callers run the signature verifier first, so that it reports unparsable
+/// chains.
 fn summary(
     end_entity: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
@@ -294,7 +298,7 @@ fn summary(
     ChainSummary::of(&chain).map_err(|e| not_wanted(e.to_string()))
 }
 
-/// The beginning of the validity of the last certificate in a chain, for judging it by an unknown clock.
+/// Returns the latest `not_before` in the chain, for validation while the local clock is unknown.
 fn begins(end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> WallTime {
     summary(end_entity, intermediates).map_or(WallTime(0), |chain| chain.validity.not_before)
 }
@@ -352,7 +356,7 @@ impl ClientCertVerifier for MemberVerifier {
         intermediates: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        // Whether an expired one is good for anything is judged after the handshake.
+        // Accept expired certificates here; after the handshake, the caller allows them only for renewal.
         let mut now = self.clock.judging(begins(end_entity, intermediates));
         if let Ok(chain) = summary(end_entity, intermediates) {
             now = now.min(chain.validity.not_after.max(chain.validity.not_before));
@@ -389,7 +393,7 @@ impl ClientCertVerifier for MemberVerifier {
     }
 }
 
-/// Judges the server a joining agent talks to, by the hash in its token alone.
+/// Verifies the server for a joining agent, using only the key hash pinned in its token.
 #[derive(Debug)]
 struct PinnedVerifier {
     pins: Vec<KeyHash>,

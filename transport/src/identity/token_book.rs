@@ -1,10 +1,12 @@
-//! The issuer's record of the tokens it gave out.
+//! The issuer's persistent record of join tokens.
 //!
-//! A token makes as many members as it says, one if it says nothing. That must survive a crash at any moment, so each use
-//! is on disk before anything is issued for it, with the key it was used for: a bearer whose answer was lost asks again
-//! with the same key, soon, and is the same member. Once it has made all its members, any other key is refused, and so is
-//! that one later. Once anything was revoked, a token that has made a member makes no other: whoever was revoked may know
-//! it.
+//! A token admits a set number of members, one by default. To keep that limit across crashes, each use is
+//! persisted with the bearer's key before a certificate is issued. A bearer whose answer was lost can retry
+//! with the same key for a short time and gets the same identity. Once the token is used up, all other keys
+//! are refused, and later that key too.
+//!
+//! After any revocation, a token that has already admitted a member admits no more, because the revoked
+//! member may know it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,30 +21,30 @@ use super::ca::KeyHash;
 use super::files::{self, FileError};
 use super::join_token::{JoinToken, TokenId, TokenSecret};
 
-/// Form of the file. A newer form is refused, so that an older program never drops what it does not know. The first did
-/// not say who had used a token; the second knew one member for each.
+/// File format version. A newer version is refused, so that an older program never drops fields it does not
+/// know. Version 1 did not record bearers; version 2 recorded one per token.
 const FORMAT: u32 = 3;
 
-/// Largest book read, in bytes: far more than [`TokenBookLimits`] allows to be written by default, while a fleet of
-/// twenty thousand joins within a quarter of an hour.
+/// Maximum file size in bytes. This is far more than the default [`TokenBookLimits`] produce, even if 20,000
+/// members join within 15 minutes.
 const FILE_LEN_MAX: u64 = 16 << 20;
 
-/// Most members that one token makes: the nodes of a large cluster.
+/// Maximum number of members per token: the nodes of a large cluster.
 pub const MEMBERS_PER_TOKEN_MAX: u32 = 5_000;
 
-/// For so long after its use a token answers the key it was used for: a supervisor has started a process that gave up
-/// again by then.
+/// Time for which a bearer can retry with the same key. It is long enough for a supervisor to restart a
+/// process that gave up.
 const AGAIN_FOR: Duration = Duration::from_secs(15 * 60);
 
-/// How much a [`TokenBook`] keeps.
+/// Size limits of a [`TokenBook`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TokenBookLimits {
-    /// Tokens that may be open at once. 1,000 by default: a fleet being installed.
+    /// Maximum number of open tokens. The default of 1,000 allows for installing a fleet.
     pub live_max: usize,
-    /// Used and expired tokens remembered, so that their bearers are told why they are refused. 1,000 by default;
-    /// the oldest are forgotten first and are then unknown.
+    /// Number of used and expired tokens retained, so that their bearers get a specific refusal. 1,000 by
+    /// default. The oldest are dropped first and then count as unknown.
     pub closed_max: usize,
-    /// How long they are remembered after their expiry. A week by default.
+    /// Time for which closed tokens are retained after their expiry. A week by default.
     pub remember_for: Duration,
 }
 
@@ -52,18 +54,18 @@ impl Default for TokenBookLimits {
     }
 }
 
-/// Why the book could not be opened, or a token not be written into it. Nothing was given out.
+/// Error from opening the book or adding a token. No token was issued.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenBookError {
-    /// The file.
+    /// Reading or writing the file failed.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The file is not a book.
+    /// The file is not a token book.
     #[error("{path} is not a book of join tokens of format {FORMAT}: {detail}", path = path.display())]
     NotABook {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
     /// Too many tokens are open.
@@ -77,15 +79,15 @@ pub enum TokenBookError {
     /// The system has no randomness.
     #[error("no random bytes for a secret: {detail}")]
     Randomness {
-        /// What the system said.
+        /// The system's error message.
         detail: String,
     },
 }
 
-/// Why a token is refused. Only [`RedeemError::NotRecorded`] is a fault of ours.
+/// The reason why a token is refused. Only [`RedeemError::NotRecorded`] is the issuer's fault.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RedeemError {
-    /// Never given out here, or forgotten since.
+    /// Never issued here, or no longer retained.
     #[error("join token {id} is unknown here: create one with `codeco token create`")]
     Unknown {
         /// The token.
@@ -97,7 +99,7 @@ pub enum RedeemError {
         /// The token.
         id: TokenId,
     },
-    /// Too late.
+    /// The token has expired.
     #[error("join token {id} has expired: create another with `codeco token create`")]
     Expired {
         /// The token.
@@ -109,13 +111,13 @@ pub enum RedeemError {
         /// The token.
         id: TokenId,
     },
-    /// The use could not be written down, so nothing may be issued. The token counts as used until a restart shows
-    /// what the disk holds.
+    /// The use could not be persisted, so no certificate may be issued. The token counts as used until a
+    /// restart reloads the file.
     #[error("the use of join token {id} could not be recorded: {detail}")]
     NotRecorded {
         /// The token.
         id: TokenId,
-        /// What went wrong.
+        /// Description of the failure.
         detail: String,
     },
 }
@@ -126,21 +128,21 @@ struct Entry {
     secret_sha256: [u8; 32],
     scope: Role,
     expires: WallTime,
-    /// When it was used up, or closed.
+    /// Time at which the token was used up or revoked.
     used: Option<WallTime>,
-    /// Members that it may still make.
+    /// Number of members that it can still admit.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     left: u32,
-    /// Whom it has made members of late.
+    /// Recently admitted members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     bearers: Vec<Bearer>,
-    /// The one bearer of the second form.
+    /// The single bearer of format version 2.
     #[serde(default, skip_serializing)]
     bearer: Option<FormerBearer>,
-    /// Whether its first bearer founds the electorate of its cluster.
+    /// True if the first bearer founds its cluster's electorate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     founds: bool,
-    /// Whether it has made a member.
+    /// True if the token has admitted a member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     begun: bool,
 }
@@ -154,14 +156,14 @@ const fn is_one(left: &u32) -> bool {
     *left == 1
 }
 
-/// Whom a token has made a member.
+/// A member admitted with a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Bearer {
     key_sha256: [u8; 32],
     member: MemberId,
     at: WallTime,
-    /// Whether it founds the electorate of its cluster.
+    /// True if this member founds its cluster's electorate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     founds: bool,
 }
@@ -173,12 +175,12 @@ struct FormerBearer {
     member: MemberId,
 }
 
-/// What a token is for, besides making somebody a member.
+/// Options of a join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Invitation {
-    /// Members that it makes, at most [`MEMBERS_PER_TOKEN_MAX`].
+    /// Number of members that the token admits, at most [`MEMBERS_PER_TOKEN_MAX`].
     pub members: u32,
-    /// Whether the first of them founds the electorate of its cluster.
+    /// True if the first member founds its cluster's electorate.
     pub founds: bool,
 }
 
@@ -195,7 +197,8 @@ struct Page {
     tokens: BTreeMap<String, Entry>,
 }
 
-/// All tokens an issuer gave out, with the hashes of their secrets. One writer; the file is rewritten atomically.
+/// All tokens that an issuer has created, with the hashes of their secrets. Single writer; the file is
+/// rewritten atomically.
 #[derive(Debug)]
 pub struct TokenBook {
     path: PathBuf,
@@ -218,12 +221,12 @@ impl TokenBook {
         Ok(Self { path: path.to_owned(), limits, entries })
     }
 
-    /// How many tokens a file of that content holds.
+    /// Parses the content of a book file and returns the number of tokens.
     pub(crate) fn read(content: &[u8]) -> Result<usize, String> {
         parse(content).map(|entries| entries.len())
     }
 
-    /// Makes a token that lets its bearers become a `scope` until `life` from now. On disk when this returns.
+    /// Creates a token for the role `scope`, valid for `life` from `now`. It is on disk when this returns.
     ///
     /// # Errors
     /// [`TokenBookError::Full`], [`TokenBookError::File`] or [`TokenBookError::Randomness`].
@@ -263,11 +266,12 @@ impl TokenBook {
         Ok(JoinToken { id, secret, ca, scope, expires })
     }
 
-    /// Uses a token for the bearer of `key` and says who that is from now on. The use is on disk when this returns `Ok`.
-    /// Asked again with the same key within a quarter of an hour, and before the token expires, it says the same.
+    /// Redeems a token for the holder of `key` and returns its new identity. The use is on disk when this
+    /// returns `Ok`. A retry with the same key within 15 minutes, and before the token expires, returns the
+    /// same identity.
     ///
     /// # Errors
-    /// [`RedeemError`]; a token refused for its secret or not found is left as it was.
+    /// [`RedeemError`]. An unknown token or a wrong secret changes nothing.
     pub fn redeem(
         &mut self,
         id: TokenId,
@@ -277,7 +281,7 @@ impl TokenBook {
     ) -> Result<Identity, RedeemError> {
         self.prune(now);
         let Some(entry) = self.entries.get_mut(&id) else { return Err(RedeemError::Unknown { id }) };
-        // First the secret: whoever cannot prove it learns nothing about the token's state.
+        // Check the secret first, so that a caller without it learns nothing about the token's state.
         if !bool::from(entry.secret_sha256.ct_eq(&secret.hash())) {
             return Err(RedeemError::WrongSecret { id });
         }
@@ -297,7 +301,7 @@ impl TokenBook {
         if entry.left == 0 {
             entry.used = Some(now);
         }
-        // The first alone: of two founders each would follow its own lead.
+        // Only the first bearer founds the electorate: two founders would each follow their own lead.
         let founds = !std::mem::replace(&mut entry.begun, true) && entry.founds;
         entry.bearers.push(Bearer { key_sha256: key.0, member, at: now, founds });
         match self.save() {
@@ -311,17 +315,18 @@ impl TokenBook {
         }
     }
 
-    /// Whether a member that a token has made of late founds the electorate of its cluster.
+    /// Returns `true` if `member`, recently admitted with this token, founds its cluster's electorate.
     #[must_use]
     pub fn founds(&self, id: TokenId, member: MemberId) -> bool {
         let bearers = self.entries.get(&id).map(|entry| entry.bearers.as_slice()).unwrap_or_default();
         bearers.iter().any(|bearer| bearer.member == member && bearer.founds)
     }
 
-    /// Closes an open token, as if it had been used. Returns whether it was open.
+    /// Closes an open token, as if it had been used. Returns `true` if it was open.
     ///
     /// # Errors
-    /// [`FileError`] if that could not be written down; it is closed until the next start all the same.
+    /// [`FileError`] if the change could not be persisted. The token still stays closed until the next
+    /// restart.
     pub fn revoke(&mut self, id: TokenId, now: WallTime) -> Result<bool, FileError> {
         match self.entries.get_mut(&id) {
             Some(entry) if entry.is_live(now) => entry.used = Some(now),
@@ -330,11 +335,11 @@ impl TokenBook {
         self.save().map(|()| true)
     }
 
-    /// No token that was used answers anybody again: an operator has revoked something, and nobody is to get a
-    /// certificate in its place. On disk when this returns `Ok`.
+    /// Closes every token that has been used and forgets its bearers. Called after a revocation, so that the
+    /// revoked member cannot get a new certificate. On disk when this returns `Ok`.
     ///
     /// # Errors
-    /// [`FileError`]; they answer nobody until the next start all the same.
+    /// [`FileError`]. The tokens still stay closed until the next restart.
     pub fn forget_bearers(&mut self, now: WallTime) -> Result<(), FileError> {
         let mut known = false;
         for entry in self.entries.values_mut().filter(|entry| entry.begun) {
@@ -345,7 +350,7 @@ impl TokenBook {
         if known { self.save() } else { Ok(()) }
     }
 
-    /// Open tokens: id, what the bearer becomes, expiry.
+    /// Returns the id, role and expiry of each open token.
     pub fn live(&self, now: WallTime) -> impl Iterator<Item = (TokenId, &Role, WallTime)> {
         self.entries
             .iter()
@@ -353,7 +358,7 @@ impl TokenBook {
             .map(|(id, entry)| (*id, &entry.scope, entry.expires))
     }
 
-    /// Forgets closed tokens that are too old or too many. Reaches the disk with the next change.
+    /// Drops closed tokens that are too old or over the limit. Persisted with the next change.
     fn prune(&mut self, now: WallTime) {
         let remember = millis(self.limits.remember_for);
         for entry in self.entries.values_mut() {
@@ -390,7 +395,7 @@ impl Entry {
         self.used.is_none() && now < self.expires
     }
 
-    /// In the present form.
+    /// Migrates the entry to the current file format.
     fn renewed(mut self) -> Self {
         if let (Some(FormerBearer { key_sha256, member }), Some(at)) = (self.bearer.take(), self.used) {
             self.bearers.push(Bearer { key_sha256, member, at, founds: self.founds });
@@ -399,8 +404,8 @@ impl Entry {
         self
     }
 
-    /// For pruning: a used token must be remembered at least until it would have expired, or it would be live again
-    /// nowhere but «unknown» too early.
+    /// Returns the time from which retention is counted. A used token is kept at least until its expiry, so
+    /// that it is not reported as unknown too early.
     fn closed_at(&self) -> WallTime {
         self.used.map_or(self.expires, |used| used.max(self.expires))
     }
@@ -452,7 +457,7 @@ mod tests {
 
     const KEY: KeyHash = KeyHash([7; 32]);
 
-    /// What the bearer of [`KEY`] becomes.
+    /// Redeems `token` with [`KEY`] and returns the role granted.
     fn redeem(book: &mut TokenBook, token: &JoinToken, now: WallTime) -> Result<Role, RedeemError> {
         book.redeem(token.id, &token.secret, KEY, now).map(|identity| identity.role)
     }
@@ -472,7 +477,7 @@ mod tests {
         let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
         let other = book.redeem(token.id, &token.secret, KeyHash([8; 32]), NOW);
         assert_eq!(other, Err(RedeemError::Used { id: token.id }));
-        // The answer to the first was lost.
+        // The first answer was lost.
         assert_eq!(book.redeem(token.id, &token.secret, KEY, NOW), Ok(first), "the same member");
         let late = book.redeem(token.id, &token.secret, KEY, later(AGAIN_FOR));
         assert_eq!(late, Err(RedeemError::Used { id: token.id }));
@@ -580,7 +585,7 @@ mod tests {
             Err(TokenBookError::Full { live_max: 3 })
         ));
         for (at, token) in tokens.iter().enumerate() {
-            // Long after its expiry nothing is known of a token; all these are closed within the hour.
+            // A token is forgotten long after its expiry; all of these are closed within the hour.
             let now = WallTime(NOW.0 + at as u64);
             redeem(book, token, now).unwrap();
         }

@@ -1,8 +1,9 @@
-//! Whom a member trusts to issue certificates, and which of them were revoked.
+//! Trusted authorities and revocations.
 //!
-//! The authority says so in one signed document, the [`TrustList`]. Its version only grows; every member keeps the
-//! newest it has seen and passes it on, and a list counts only if an authority trusted *before* has signed it. Without
-//! any list a member trusts the one authority it joined under, and nothing is revoked.
+//! The authority publishes both in one signed document, the [`TrustList`]. Its version only increases, and
+//! every member keeps and forwards the newest list it has seen. A list is accepted only if an *already
+//! trusted* authority has signed it. Without a list, a member trusts the authority it joined under, and
+//! nothing is revoked.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,20 +30,20 @@ use super::files::{self, FileError};
 use super::spiffe::{SpiffeError, TrustDomain};
 use super::tls::{TlsError, provider, verify_chain};
 
-/// Authorities trusted at once at most: an old one, and its successor.
+/// Maximum number of authorities trusted at once: an old one and its successor.
 const ROOTS_MAX: usize = 2;
-/// Revocations of one list at most. When an authority is replaced, the list begins anew: the successor issues
-/// nothing to the revoked.
+/// Maximum number of revocations in a list. Replacing the authority clears them, because the successor issues
+/// no certificates to revoked members.
 pub const REVOCATIONS_MAX: usize = 4_096;
-/// What is signed is preceded by this, so that no other signature of an authority's passes for one of a list.
+/// Domain separation prefix, so that no other signature of the authority is valid for a list.
 const CONTEXT: &[u8] = b"codeco trust list 1";
 
-/// What is revoked.
+/// The subject of a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Revoked {
-    /// Every certificate of a member, and all it has signed as an issuer.
+    /// Every certificate of a member, and every certificate it has signed as an issuer.
     Member(MemberId),
-    /// One certificate, and all that were signed with it.
+    /// One certificate, and every certificate signed with it.
     Certificate(Serial),
 }
 
@@ -58,24 +59,24 @@ impl fmt::Display for Revoked {
 /// A revocation and its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Revocation {
-    /// What.
+    /// The revoked member or certificate.
     pub what: Revoked,
-    /// When it was revoked.
+    /// Time of the revocation.
     pub at: WallTime,
 }
 
-/// Whom to trust.
+/// The trusted authorities and revocations of a trust domain.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct TrustList {
     /// Name of the trust domain.
     pub trust_domain: String,
-    /// Grows with each change.
+    /// Incremented on each change.
     pub version: u64,
     /// Certificates of the authorities, DER.
     pub roots: Vec<Vec<u8>>,
-    /// The authority that issues. Who has a certificate from another one gets a new one.
+    /// The issuing authority. Members with a certificate from another one get a new certificate.
     pub active: KeyHash,
-    /// What is revoked.
+    /// The revocations.
     pub revoked: Vec<Revocation>,
 }
 
@@ -101,7 +102,7 @@ impl WireMessage for SignedTrust {
 }
 
 impl SignedTrust {
-    /// `list` with the signatures of `authorities`.
+    /// Signs `list` with each of `authorities`.
     ///
     /// # Errors
     /// [`IssueError::Crypto`].
@@ -112,7 +113,7 @@ impl SignedTrust {
         Ok(Self { list, signatures })
     }
 
-    /// What the list says; nothing is checked but its form.
+    /// Decodes the list without verifying its signatures.
     ///
     /// # Errors
     /// [`TrustError::Malformed`].
@@ -133,21 +134,21 @@ fn signed_text(list: &[u8]) -> Vec<u8> {
     [CONTEXT, list].concat()
 }
 
-/// Why a list was not taken. Trust is as it was.
+/// The reason why a trust list was rejected. The current trust is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TrustError {
-    /// It cannot be read, or says what makes no sense.
+    /// The list cannot be decoded or is inconsistent.
     #[error("the list of authorities and revocations is malformed: {detail}")]
     Malformed {
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
-    /// It is of another trust domain.
+    /// The list belongs to another trust domain.
     #[error("the list of authorities and revocations is of trust domain {found:?}, not of {expected}")]
     OtherTrustDomain {
-        /// The list's, cut to 80 characters.
+        /// The list's trust domain, truncated to 80 characters.
         found: String,
-        /// Ours.
+        /// Our trust domain.
         expected: TrustDomain,
     },
     /// No authority trusted here has signed it.
@@ -155,7 +156,7 @@ pub enum TrustError {
         "no authority trusted here has signed the list of authorities and revocations, version {version}"
     )]
     NotSigned {
-        /// Version it claims.
+        /// The list's claimed version.
         version: u64,
     },
 }
@@ -186,7 +187,8 @@ impl Held {
     }
 }
 
-/// Whom this process trusts, now. Cheap to clone; all clones are one.
+/// The authorities and revocations that this process currently uses. Cheap to clone; clones share their
+/// state.
 #[derive(Clone)]
 pub struct Trust {
     domain: TrustDomain,
@@ -194,7 +196,7 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// In the one authority of `credentials`. Nothing is revoked.
+    /// Trusts only the authority of `credentials`, with no revocations.
     ///
     /// # Errors
     /// [`TlsError`]: the authority's certificate cannot be used.
@@ -202,7 +204,7 @@ impl Trust {
         Self::in_authority(credentials.trust_domain(), credentials.ca(), credentials.ca_key_hash())
     }
 
-    /// In one authority.
+    /// Trusts only the given authority, with no revocations.
     ///
     /// # Errors
     /// [`TlsError`]: its certificate cannot be used.
@@ -226,7 +228,7 @@ impl Trust {
         Arc::clone(&self.held.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Takes a list, if it is newer than what is known. Returns whether it was.
+    /// Adopts a list if it is newer than the current one. Returns `true` if it was adopted.
     ///
     /// # Errors
     /// [`TrustError`].
@@ -263,7 +265,7 @@ impl Trust {
         Ok(true)
     }
 
-    /// Takes the list kept at `path`, if there is one.
+    /// Adopts the list stored at `path`, if there is one.
     ///
     /// # Errors
     /// [`TrustStoreError`].
@@ -280,7 +282,7 @@ impl Trust {
         }
     }
 
-    /// Keeps the list at `path`; atomic and durable. Nothing is written where there is none.
+    /// Writes the signed list to `path`, atomically and durably. Does nothing if there is no signed list.
     ///
     /// # Errors
     /// [`TrustStoreError`].
@@ -290,13 +292,13 @@ impl Trust {
         Ok(files::write_private(path, &content)?)
     }
 
-    /// The list, as the authority says it. Of version 0 if it has never said anything.
+    /// Returns the current list. Its version is 0 if the authority has never published one.
     #[must_use]
     pub fn list(&self) -> TrustList {
         self.held().list.clone()
     }
 
-    /// The signed list, to be passed on.
+    /// Returns the signed list, for forwarding.
     #[must_use]
     pub fn signed(&self) -> Option<SignedTrust> {
         self.held().signed.clone()
@@ -308,7 +310,7 @@ impl Trust {
         self.held().list.version
     }
 
-    /// The authority that issues.
+    /// Returns the key hash of the issuing authority.
     #[must_use]
     pub fn active(&self) -> KeyHash {
         self.held().list.active
@@ -320,7 +322,7 @@ impl Trust {
         &self.domain
     }
 
-    /// What of a chain was revoked, if anything.
+    /// Returns the revocation that affects `chain`, if any.
     #[must_use]
     pub fn revoked(&self, chain: &ChainSummary) -> Option<Revoked> {
         let held = self.held();
@@ -331,7 +333,7 @@ impl Trust {
         parts.into_iter().find(|part| held.revoked.contains(part))
     }
 
-    /// Whether a member was revoked as such.
+    /// Returns `true` if the member itself, not just one of its certificates, was revoked.
     #[must_use]
     pub fn is_member_revoked(&self, member: MemberId) -> bool {
         self.held().revoked.contains(&Revoked::Member(member))
@@ -349,11 +351,11 @@ impl Trust {
         self.held().clients.clone()
     }
 
-    /// The public key of the member whose chain this is: for signatures that outlast a connection. Whether the chain is
-    /// still valid plays no part: what somebody has signed while it was stays signed.
+    /// Verifies `chain` and returns its member's public key, for checking signatures outside a connection.
+    /// Expiry is ignored: a signature made while the chain was valid stays valid.
     ///
     /// # Errors
-    /// Why the chain proves nothing, for people.
+    /// Returns a human-readable reason if the chain is not trusted.
     pub fn key_of(&self, chain: &[Vec<u8>]) -> Result<(ChainSummary, Vec<u8>), String> {
         let chain: Vec<CertificateDer<'_>> =
             chain.iter().take(4).map(|der| CertificateDer::from(der.as_slice())).collect();
@@ -371,13 +373,13 @@ impl Trust {
     }
 }
 
-/// Why the list on disk was not read or written.
+/// Error from loading or saving the trust list.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustStoreError {
-    /// The file.
+    /// Reading or writing the file failed.
     #[error(transparent)]
     File(#[from] FileError),
-    /// What it holds.
+    /// The list is invalid.
     #[error(transparent)]
     Trust(#[from] TrustError),
 }

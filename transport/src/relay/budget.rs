@@ -1,14 +1,14 @@
-//! How much may be relayed for one member: two token buckets (Turner 1986), of bytes and of packets.
+//! Per-member relay rate limit: two token buckets (Turner 1986), for bytes and for packets.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use codeco_protocol::units::BootTime;
 
-/// Bytes relayed for a member in a second: decisions, gossip and logs, no bulk data.
+/// Bytes relayed per member and second. Enough for decisions, gossip and logs, but not for bulk data.
 pub(super) const BYTES_PER_SECOND: u64 = 512 << 10;
 /// Packets relayed for a member in a second.
 pub(super) const PACKETS_PER_SECOND: u64 = 1_000;
-/// A member that was quiet may send as much as so many seconds give.
+/// Bucket depth, in seconds at the full rate.
 pub(super) const BURST_SECONDS: u64 = 4;
 
 #[derive(Debug, Clone)]
@@ -34,7 +34,7 @@ impl Bucket {
     }
 }
 
-/// What is left for a member, in one direction.
+/// The remaining relay allowance of one member, in one direction.
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
     bytes: Bucket,
@@ -42,19 +42,19 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// A full one.
+    /// Creates a full budget.
     pub(super) fn new(now: BootTime) -> Self {
         Self { bytes: Bucket::full(BYTES_PER_SECOND, now), packets: Bucket::full(PACKETS_PER_SECOND, now) }
     }
 
-    /// Whether a packet of `len` bytes would pass now.
+    /// Returns `true` if a packet of `len` bytes may pass now.
     pub(super) fn allows(&mut self, now: BootTime, len: usize) -> bool {
         self.bytes.fill(now);
         self.packets.fill(now);
         self.packets.left > 0 && self.bytes.left >= len as u64
     }
 
-    /// Takes one that is allowed.
+    /// Charges the budget for an allowed packet.
     pub(super) fn take(&mut self, len: usize) {
         self.packets.left = self.packets.left.saturating_sub(1);
         self.bytes.left = self.bytes.left.saturating_sub(len as u64);

@@ -1,12 +1,12 @@
-//! What a relayed packet looks like on the wire.
+//! The wire format of a relayed packet.
 //!
 //! ```text
 //! 0        1              2          10                      26
 //! | marker | version·kind | tag (8)  | member (16)           | one QUIC packet datagram, untouched
 //! ```
-//! The first byte tells relayed packets from QUIC by the fixed bit, which QUIC sets and we do not (RFC 9443); 4 to 15 are
-//! of no protocol that shares ports that way. With the smallest datagram of QUIC, 1,200 bytes, a relayed packet is 1,226
-//! bytes long and so fits the smallest MTU of IPv6 (1,280) with its headers.
+//! The marker has QUIC's fixed bit cleared, which distinguishes relayed packets from QUIC (RFC 9443); no
+//! protocol that shares ports in this way uses the values 4 to 15. With QUIC's minimum datagram of 1,200
+//! bytes, a relayed packet is 1,226 bytes long, and so fits the minimum IPv6 MTU (1,280) with its headers.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -18,15 +18,16 @@ pub(in super::super) const MARKER: u8 = 0x07;
 const VERSION: u8 = 1;
 /// Bytes before the inner packet.
 pub(in super::super) const HEADER_LEN: usize = 26;
-/// Longest inner packet: what a path of Ethernet could carry, were there no header.
+/// Maximum inner packet size: the UDP payload of an Ethernet frame, ignoring the relay header.
 pub(super) const INNER_MAX: usize = 1_472;
-/// Long header, or fixed bit: every QUIC packet that is sent here has one of both. So no relayed packet carries another.
+/// The long-header bit and the fixed bit. Every QUIC packet sent here has one of them set and the marker has
+/// neither, so relayed packets cannot be nested.
 const QUIC_BITS: u8 = 0xc0;
 
 /// Shows that a packet comes from the other end of an authenticated connection.
 pub(in super::super) type Tag = [u8; 8];
 
-/// Which way a packet goes.
+/// Direction of a relayed packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// To the relay: the member is the destination.
@@ -35,7 +36,7 @@ pub(super) enum Kind {
     From,
 }
 
-/// A relayed packet, taken apart.
+/// A parsed relayed packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Frame<'a> {
     pub(super) kind: Kind,
@@ -45,7 +46,7 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// `None`: it is none, or of a version nobody here knows.
+    /// Returns `None` if the datagram is not a relayed packet, or has an unknown version.
     pub(super) fn read(datagram: &'a [u8]) -> Option<Self> {
         let (header, inner) = datagram.split_first_chunk::<HEADER_LEN>()?;
         let [marker, form, rest @ ..] = header;
@@ -64,7 +65,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// What goes before an inner packet.
+/// Builds the header for an inner packet.
 pub(super) fn header(kind: Kind, tag: Tag, member: MemberId) -> [u8; HEADER_LEN] {
     let mut header = [0; HEADER_LEN];
     header[0] = MARKER;

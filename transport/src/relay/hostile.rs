@@ -1,4 +1,4 @@
-//! See [`crate::hostile`].
+//! Fuzzing entry points of the relay. See [`crate::hostile`].
 
 use std::net::SocketAddr;
 
@@ -8,18 +8,18 @@ use codeco_protocol::units::BootTime;
 use super::frame::{Frame, header};
 use super::table::{Incoming, Neighbour, Table};
 
-/// This member; the members 2 to 4 are connected to it, and 2 is a relay of it.
+/// The member under test. Members 2 to 4 are connected to it, and member 2 is its relay.
 const OWN: MemberId = MemberId(1);
 
 fn address(member: u8) -> SocketAddr {
     SocketAddr::from(([192, 0, 2, member], 7_400))
 }
 
-/// A member that relays, and is itself reached through a relay, gets these datagrams; the first number is the member that
-/// sends each. Returns how many of them were passed on or delivered.
+/// Feeds datagrams to a member that both relays and uses a relay. Each datagram is paired with its sender's
+/// number. Returns the number of datagrams forwarded or delivered.
 ///
 /// # Panics
-/// A frame that does not read as it is written, or a header of another length than the one it takes the place of.
+/// Panics if a frame does not round-trip, or if a replacement header has a different length.
 #[must_use]
 pub fn relayed(datagrams: &[(u8, &[u8])]) -> usize {
     let mut table = Table::new(OWN, 7);
@@ -57,7 +57,8 @@ pub fn relayed(datagrams: &[(u8, &[u8])]) -> usize {
     taken
 }
 
-/// A datagram as member `from` sends it: to be passed on to `member`, or as a relay that passes it on.
+/// Builds a datagram from member `from`: a request to forward to `member` if `to_relay`, otherwise a packet
+/// forwarded on behalf of `member`.
 #[must_use]
 pub fn relayed_sample(from: u8, to_relay: bool, member: u128, inner: &[u8]) -> Vec<u8> {
     let kind = if to_relay { super::frame::Kind::To } else { super::frame::Kind::From };

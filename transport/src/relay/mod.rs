@@ -1,15 +1,17 @@
 //! Relaying of opaque QUIC packets, for members that cannot dial each other.
 //!
-//! A relayed packet is a datagram of its own kind on the same UDP port ([`frame`](self)): a short header, and behind it
-//! a QUIC packet that the relay can neither read nor change, because the connection it belongs to has the two members at
-//! its ends, with their own certificates. A relay takes such a packet only from the address of a live authenticated
-//! connection, and only if it shows a tag that both ends of that connection have derived from its TLS secrets; and
-//! passes it on only to another member with such a connection, whose NAT mapping that connection keeps open.
+//! A relayed packet is a separate kind of datagram on the same UDP port ([`frame`](self)): a short header
+//! followed by a QUIC packet. The relay can neither read nor change that packet, because its connection runs
+//! end to end between the two members, with their own certificates.
 //!
-//! So whoever spoofs a source address gains nothing. Who can read packets on the way between a member and its relay can
-//! repeat a tag: packets made with it reach the other end, where QUIC drops them, and are paid for out of that member's
-//! share, which such an attacker could also cut off by dropping packets. A relay itself can drop, delay and count what it
-//! relays, and say who sent it: TLS proves who did.
+//! A relay accepts a packet only from the address of a live authenticated connection, and only with the tag
+//! that both ends derived from that connection's TLS secrets. It forwards only to another member with such a
+//! connection, which also keeps that member's NAT mapping open.
+//!
+//! Spoofing a source address therefore gains nothing. An attacker on the path between a member and its relay
+//! can replay a tag. Such packets use up that member's budget and are then dropped by QUIC at the far end,
+//! but that attacker could drop the member's packets anyway. A relay itself can drop, delay and count
+//! packets, and lie about their sender; TLS proves the real sender.
 
 mod budget;
 mod frame;
@@ -36,23 +38,23 @@ use super::connection::PeerConnection;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::BootTime;
 
-/// Inner packets waiting for quinn to read them.
+/// Maximum number of inner packets waiting for quinn to read them.
 const INBOX_MAX: usize = 2_048;
 
 const DROPS: usize = RelayDrop::ALL.len();
 
-/// Whether an address stands for a peer that is reached through a relay.
+/// Returns `true` if `address` is the virtual address of a relayed peer.
 #[must_use]
 pub fn is_relayed(address: SocketAddr) -> bool {
     table::is_virtual(address)
 }
 
-/// What was relayed, and what was not, since the start of the process.
+/// Relay counters since the start of the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RelayStats {
-    /// Packets passed on for others.
+    /// Packets forwarded for other members.
     pub forwarded: u64,
-    /// Bytes passed on for others, headers included.
+    /// Bytes forwarded for other members, headers included.
     pub forwarded_bytes: u64,
     /// Packets given to a relay.
     pub sent: u64,
@@ -76,11 +78,11 @@ impl RelayStats {
     }
 }
 
-/// Why a packet that came in goes nowhere.
+/// A dropped incoming packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Dropped {
     pub(super) reason: RelayDrop,
-    /// How many were dropped for that since the start.
+    /// Number of packets dropped for this reason since the start.
     pub(super) so_far: u64,
 }
 
@@ -100,7 +102,7 @@ struct Counters {
     dropped: [AtomicU64; DROPS],
 }
 
-/// What a transport relays, and what is relayed to it. Cheap to clone.
+/// The relay state of a transport, for both forwarding and relayed peers. Cheap to clone.
 #[derive(Clone)]
 pub struct Relaying {
     shared: Arc<Shared>,
@@ -111,7 +113,7 @@ struct Shared {
     inbox: Mutex<VecDeque<Inner>>,
     counters: Counters,
     began: Instant,
-    /// Whether quinn thinks in addresses of IPv6.
+    /// True if quinn's socket uses IPv6 addresses.
     v6: bool,
 }
 
@@ -128,7 +130,8 @@ impl Relaying {
         }
     }
 
-    /// No lock of quinn's may be taken while this is held: quinn calls us with its own.
+    /// Locks the table. Never take a quinn lock while holding it: quinn calls this module with its own locks
+    /// held.
     fn table(&self) -> MutexGuard<'_, Table> {
         self.shared.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -141,7 +144,7 @@ impl Relaying {
         BootTime(u64::try_from(self.shared.began.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
 
-    /// As quinn writes it.
+    /// Converts an address to the family that quinn's socket uses.
     fn seen(&self, address: SocketAddr) -> SocketAddr {
         match address.ip() {
             IpAddr::V4(ip) if self.shared.v6 => SocketAddr::from((ip.to_ipv6_mapped(), address.port())),
@@ -149,8 +152,8 @@ impl Relaying {
         }
     }
 
-    /// Lets the member at the other end of a connection have packets relayed here, if this member relays; with `relays`
-    /// it may also bring packets of others, and take ours to them. To be repeated: the member may have moved.
+    /// Allows the connection's peer to use this member as a relay, if relaying is enabled. If `relays` is
+    /// true, the peer may also act as our relay. Call it repeatedly, because the peer's address may change.
     pub fn admit(&self, connection: &PeerConnection, relays: bool) {
         let (shows, expects) = connection.relay_tags();
         let neighbour = Neighbour {
@@ -165,23 +168,23 @@ impl Relaying {
         self.table().admit(now, member, neighbour);
     }
 
-    /// A connection that was admitted is over.
+    /// Removes an admitted connection that has ended.
     pub fn withdraw(&self, member: MemberId, stable_id: usize) {
         self.table().withdraw(member, stable_id);
     }
 
-    /// Whether this member relays for others.
+    /// Enables or disables relaying for other members.
     pub fn serve(&self, serves: bool) {
         self.table().set_serves(serves);
     }
 
-    /// The address that stands for a member wherever it is reached through a relay, in this process only.
+    /// Returns the virtual address of a relayed member. It is meaningful only in this process.
     #[must_use]
     pub fn address_of(&self, member: MemberId) -> SocketAddr {
         self.table().address_of(member)
     }
 
-    /// Opens the way to `member` through `relay`; returns the address to dial.
+    /// Routes packets for `member` through `relay`, and returns the virtual address to dial.
     ///
     /// # Errors
     /// [`RelayError`].
@@ -190,7 +193,7 @@ impl Relaying {
         self.table().open(now, member, relay)
     }
 
-    /// Through which relay the peer at a virtual address is reached.
+    /// Returns the relay through which the peer at a virtual address is reached.
     #[must_use]
     pub fn via(&self, address: SocketAddr) -> Option<MemberId> {
         self.table().via(address).map(|(_, relay)| relay)
@@ -211,14 +214,14 @@ impl Relaying {
         }
     }
 
-    /// What becomes of a relayed packet that came in. Drops are counted.
+    /// Routes an incoming relayed packet. Drops are counted.
     pub(super) fn incoming(&self, from: SocketAddr, datagram: &[u8]) -> Result<Incoming, Dropped> {
         let now = self.now();
         let decided = self.table().incoming(now, from, datagram);
         decided.map_err(|reason| Dropped { reason, so_far: self.drop(reason) })
     }
 
-    /// Where a packet to a virtual address goes. Drops are counted.
+    /// Routes a packet addressed to a virtual address. Drops are counted.
     pub(super) fn outgoing(&self, to: SocketAddr, len: usize) -> Option<Hop> {
         if len > INNER_MAX {
             self.drop(RelayDrop::TooLong);
@@ -232,7 +235,7 @@ impl Relaying {
         decided.ok()
     }
 
-    /// Counts; returns how many there were.
+    /// Counts a dropped packet and returns the new total for `reason`.
     pub(super) fn drop(&self, reason: RelayDrop) -> u64 {
         self.shared.counters.dropped[reason as usize].fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -246,8 +249,8 @@ impl Relaying {
         self.shared.counters.sent.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Keeps an inner packet for quinn. The kernel joins packets of one source, here the relay, whoever their senders
-    /// are; quinn wants those of one sender together: so each goes by itself.
+    /// Queues an inner packet for quinn. The kernel coalesces all packets from the relay regardless of their
+    /// original senders, but quinn expects one sender per batch, so each is queued separately.
     pub(super) fn deliver(&self, from: SocketAddr, ecn: Option<EcnCodepoint>, inner: &[u8]) {
         let mut inbox = self.inbox();
         if inbox.len() >= INBOX_MAX {
@@ -259,7 +262,7 @@ impl Relaying {
         self.shared.counters.delivered.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Hands inner packets over, as far as there is room; returns how many.
+    /// Moves queued inner packets into quinn's buffers, as many as fit. Returns their number.
     pub(super) fn take(&self, bufs: &mut [IoSliceMut<'_>], meta: &mut [RecvMeta]) -> usize {
         let mut inbox = self.inbox();
         let mut count = 0;

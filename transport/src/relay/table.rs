@@ -1,8 +1,8 @@
-//! Who may have packets relayed, and under which addresses relayed peers are known to QUIC.
+//! The relay table: the members allowed to use the relay, and the virtual addresses of relayed peers.
 //!
-//! A relayed peer has a *virtual address* out of 240.0.0.0/5, which no network routes (RFC 1112 §4). It follows from the
-//! member's id and a key of this process: stable while the process lives, and nobody else can guess it. To quinn it is
-//! an address like any other, so a relayed connection is an ordinary one.
+//! A relayed peer has a *virtual address* in 240.0.0.0/5, which no network routes (RFC 1112 §4). It is
+//! derived from the member's id and a per-process key, so it is stable for the life of the process and cannot
+//! be guessed. quinn treats it like any other address, so a relayed connection is an ordinary one.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -17,22 +17,22 @@ use subtle::ConstantTimeEq;
 use super::budget::Budget;
 use super::frame::{Frame, HEADER_LEN, Kind, Tag, header};
 
-/// Relayed peers at once.
+/// Maximum number of relayed peers.
 pub(super) const PEERS_MAX: usize = 1_024;
-/// Of these, such as one relay has brought up by itself.
+/// Maximum number of relayed peers that one relay may introduce through incoming packets.
 pub(super) const PEERS_PER_RELAY_MAX: usize = 512;
-/// A relayed peer that neither sends nor gets is forgotten after this; connections time out much earlier.
+/// Idle time after which a relayed peer is removed. Its connections time out much earlier.
 const IDLE_MAX: Micros = Micros::from_secs(60);
-/// Between two searches for such peers.
+/// Interval between sweeps for idle peers.
 const SWEEP_EVERY: Micros = Micros::from_secs(1);
 
-/// Members that have gone and whose shares are remembered.
+/// Maximum number of disconnected members whose budgets are retained.
 const LEFT_MAX: usize = 1_024;
 
-/// First and last first byte of virtual addresses.
+/// Range of the first byte of virtual addresses.
 const VIRTUAL: std::ops::RangeInclusive<u8> = 240..=247;
 
-/// Whether an address stands for a relayed peer.
+/// Returns `true` if `address` is the virtual address of a relayed peer.
 pub(super) fn is_virtual(address: SocketAddr) -> bool {
     matches!(address.ip().to_canonical(), IpAddr::V4(ip) if VIRTUAL.contains(&ip.octets()[0]))
 }
@@ -43,7 +43,7 @@ fn canonical(address: SocketAddr) -> SocketAddr {
 
 macro_rules! drops {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// Why a relayed packet was not passed on. The texts are stable: metrics use them as labels.
+        /// The reason why a relayed packet was dropped. The strings are stable: metrics use them as labels.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum RelayDrop {
             $($(#[$doc])* $name,)*
@@ -65,46 +65,46 @@ macro_rules! drops {
 }
 
 drops! {
-    /// It cannot be read.
+    /// The packet cannot be parsed.
     Malformed = "malformed",
-    /// Its source is not the address of a live authenticated connection.
+    /// The source is not the address of a live authenticated connection.
     UnknownSender = "unknown_sender",
-    /// It does not show what only the other end of that connection knows.
+    /// The tag does not match the connection's.
     WrongTag = "wrong_tag",
     /// This member relays nothing.
     NotServing = "not_serving",
-    /// Its destination has no live connection here.
+    /// The destination has no live connection here.
     UnknownDestination = "unknown_destination",
-    /// Sender or receiver has used up its share.
+    /// The sender or the receiver has used up its budget.
     OverBudget = "over_budget",
-    /// It comes from a member that is no relay of ours.
+    /// The packet comes from a member that is not one of our relays.
     NotARelay = "not_a_relay",
-    /// As many relayed peers as allowed are known.
+    /// The limit of relayed peers is reached.
     TooManyPeers = "too_many_peers",
-    /// To be sent, but no relay is connected.
+    /// An outgoing packet has no connected relay.
     NoRelay = "no_relay",
-    /// To be sent, but longer than is relayed.
+    /// An outgoing packet is too long to be relayed.
     TooLong = "too_long",
-    /// The socket did not take it.
+    /// The socket did not accept the packet.
     SendFailed = "send_failed",
-    /// More has arrived than is read.
+    /// The receive queue is full.
     QueueFull = "queue_full",
 }
 
-/// A member at the other end of a live authenticated connection that is not itself relayed.
+/// A member with a live, authenticated, direct connection to us.
 #[derive(Debug, Clone)]
 pub(super) struct Neighbour {
-    /// Which connection.
+    /// Stable id of the connection.
     pub(super) connection: usize,
-    /// Where it is at the moment.
+    /// The member's current address.
     pub(super) address: SocketAddr,
-    /// Our own address in its eyes.
+    /// Our local IP address that the member sends to.
     pub(super) source: Option<IpAddr>,
-    /// What we show it.
+    /// The tag that we send.
     pub(super) shows: Tag,
-    /// What it shows us.
+    /// The tag that the member must send.
     pub(super) expects: Tag,
-    /// Whether it may bring packets of others, and take ours to them.
+    /// True if the member may act as our relay.
     pub(super) relays: bool,
 }
 
@@ -121,7 +121,7 @@ struct Peer {
     used: BootTime,
 }
 
-/// Where a packet goes, and what before its inner part.
+/// The next hop of a packet, and the header to put before its inner part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) struct Hop {
     pub(in super::super) to: SocketAddr,
@@ -129,25 +129,25 @@ pub(in super::super) struct Hop {
     pub(in super::super) header: [u8; HEADER_LEN],
 }
 
-/// What becomes of a packet that came in.
+/// The action for an incoming packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) enum Incoming {
-    /// It goes on to somebody else; the header is as long as the one it has.
+    /// Forward it to another member. The new header has the same length as the old one.
     Forward(Hop),
-    /// Its inner part is for us, from this virtual address.
+    /// Deliver its inner part locally, as coming from this virtual address.
     Deliver(SocketAddr),
 }
 
-/// Why a member cannot be dialled through a relay.
+/// The reason why a member cannot be dialled through a relay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RelayError {
     /// There is no direct connection to the relay.
     #[error("there is no direct connection to that relay")]
     NotConnected,
-    /// It relays nothing for us.
+    /// That member is not one of our relays.
     #[error("that member is no relay")]
     NotARelay,
-    /// Nobody relays to itself.
+    /// The destination is the relay or this member.
     #[error("relay and destination are the same member, or the destination is this one")]
     Itself,
     /// The table is full, or two members have the same virtual address by chance.
@@ -155,16 +155,16 @@ pub enum RelayError {
     TooManyPeers,
 }
 
-/// See the module.
+/// The relay table. See the module documentation.
 pub(super) struct Table {
     own: MemberId,
     key: u128,
     serves: bool,
     neighbours: BTreeMap<MemberId, Known>,
-    /// By canonical address.
+    /// Neighbours by canonical address.
     sources: BTreeMap<SocketAddr, MemberId>,
     peers: BTreeMap<SocketAddr, Peer>,
-    /// What is left of the shares of members that have gone: connecting anew gives nobody a new one.
+    /// Remaining budgets of disconnected members, so that reconnecting does not refill them.
     left: BTreeMap<MemberId, (Budget, Budget)>,
     next_sweep: BootTime,
 }
@@ -191,7 +191,7 @@ impl Table {
         self.peers.len()
     }
 
-    /// A member is connected, has moved, or has become a relay. What it has used up stays used up.
+    /// Adds or updates a neighbour after it connects, moves or becomes a relay. Its budgets are preserved.
     pub(super) fn admit(&mut self, now: BootTime, member: MemberId, is: Neighbour) {
         if member == self.own || is_virtual(is.address) {
             return;
@@ -215,7 +215,7 @@ impl Table {
         }
     }
 
-    /// A connection is over; nothing happens if the member has another one by now.
+    /// Removes a neighbour whose connection has ended, unless it has a newer one.
     pub(super) fn withdraw(&mut self, member: MemberId, connection: usize) {
         if self.neighbours.get(&member).is_none_or(|known| known.is.connection != connection) {
             return;
@@ -241,7 +241,7 @@ impl Table {
         SocketAddr::from((ip, u16::from_le_bytes([e, f]).max(1)))
     }
 
-    /// Opens the way to a member through a relay, or turns it there; returns the member's virtual address.
+    /// Sets or changes the relay for `member`, and returns the member's virtual address.
     pub(super) fn open(
         &mut self,
         now: BootTime,
@@ -289,12 +289,13 @@ impl Table {
         }
     }
 
-    /// Who is behind a virtual address, and through which relay.
+    /// Returns the member behind a virtual address, and its relay.
     pub(super) fn via(&self, address: SocketAddr) -> Option<(MemberId, MemberId)> {
         self.peers.get(&canonical(address)).map(|peer| (peer.member, peer.relay))
     }
 
-    /// Where a packet to a virtual address goes. Where its relay is gone, any other one of ours takes it.
+    /// Routes a packet addressed to a virtual address. If the peer's relay is gone, switches to another of
+    /// our relays.
     pub(super) fn outgoing(&mut self, now: BootTime, to: SocketAddr) -> Result<Hop, RelayDrop> {
         let peer = self.peers.get_mut(&canonical(to)).ok_or(RelayDrop::NoRelay)?;
         let relays = |id: &MemberId| self.neighbours.get(id).filter(|known| known.is.relays);
@@ -313,7 +314,7 @@ impl Table {
         Ok(Hop { to: address, source, header: header(Kind::To, shows, peer.member) })
     }
 
-    /// What becomes of a packet that came from `from`.
+    /// Routes a packet received from `from`.
     pub(super) fn incoming(
         &mut self,
         now: BootTime,
@@ -338,7 +339,7 @@ impl Table {
                 if !known.sends.allows(now, datagram.len()) {
                     return Err(RelayDrop::OverBudget);
                 }
-                // Paid for in any case: what leads nowhere costs as much.
+                // Charge the sender even if the packet cannot be forwarded.
                 known.sends.take(datagram.len());
                 if frame.member == sender {
                     return Err(RelayDrop::UnknownDestination);

@@ -1,4 +1,4 @@
-//! Becoming a member.
+//! Tests of joining a fleet.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn agent_with_a_token_becomes_a_member_and_connects() {
     let folder = tempfile::tempdir().unwrap();
     let (hub, registrar) = fleet.hub_with_registrar(folder.path());
     let token = registrar.create_token(node_of("north"), HOUR).unwrap();
-    // Over the operator's clipboard.
+    // Round-trip through text, as when an operator copies the token.
     let token: JoinToken = token.to_text().parse().unwrap();
 
     let key = MemberKey::generate().unwrap();
@@ -156,7 +156,7 @@ async fn strangers_in_numbers_use_up_their_own_budget_and_keep_no_member_out() {
     let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits.joins_max = 1);
     let (endpoint, config) = stranger(&fleet, ALPN_JOIN);
     let dial = || async { endpoint.connect_with(config.clone(), hub.addr, "codeco").unwrap().await };
-    // Two strangers connect and say nothing: one is waited for, the other is one too many.
+    // Two clients connect and send nothing: the first occupies the only join slot, so the second is refused.
     let first = soon("the first", dial()).await.unwrap();
     let second = soon("the second", dial()).await.unwrap();
     let one_too_many = soon("one to be refused", async {

@@ -1,4 +1,5 @@
-//! The transport over real QUIC on loopback: what is refused, and that nothing else is disturbed by it.
+//! Tests of the transport over real QUIC on loopback: bad peers and input are refused without affecting other
+//! traffic.
 
 #![allow(clippy::unwrap_used)]
 

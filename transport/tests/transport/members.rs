@@ -1,4 +1,4 @@
-//! Members among themselves.
+//! Tests of connections between members.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ async fn member_of_the_wrong_role_or_name_is_refused_by_the_one_who_dials() {
     let expectations =
         [Expected::Hub, Expected::NodeOf(cluster("south")), Expected::Id(hub.transport.identity())];
     for expected in expectations {
-        // A fresh dialler each time, so that its counters tell of this refusal only.
+        // Use a new dialler each time, so that its counters show only this refusal.
         let mut dialler = fleet.member(node_of("north"));
         let error = dialler.transport.connect(north.addr, expected.clone()).await.unwrap_err();
         assert!(
@@ -86,13 +86,13 @@ async fn stream_of_unknown_kind_is_reset_while_its_connection_lives_on() {
     let fleet = Fleet::new();
     let (mut hub, node) = (fleet.member(Role::Hub), fleet.member(node_of("north")));
     let (near, far) = connected(&node, &hub).await;
-    // Only members may misbehave like this; joining is none of their business.
+    // Join streams are not allowed on a member's connection.
     let (_send, mut receive) = near.open_bi(StreamKind::Join).await.unwrap();
     let refused = async {
         let error = receive.read_to_end(10).await.unwrap_err();
         assert!(error.to_string().contains("reset"), "{error}");
     };
-    // One receiver serves both: it passes over the bad stream and finds the good one.
+    // One receiver handles both: it skips the bad stream and accepts the good one.
     soon("both", async { tokio::join!(refused, must_echo(&near, &far)) }).await;
     let refusal = hub.must_have_refused(RefusalReason::UnknownStreamKind).await;
     assert!(refusal.detail.contains("starts with 6"), "{refusal}");
@@ -117,7 +117,8 @@ async fn peer_of_a_member_that_was_killed_learns_of_it_as_soon_as_that_is_back()
     };
     let addr = hub.addr;
     let (near, far) = connected(&node, &hub).await;
-    // Not before its last task is gone: a live one would still say goodbye when the hub is dropped below.
+    // Wait for the runtime's last task, which would otherwise send a close frame when the hub is dropped
+    // below.
     let killed = tokio::task::spawn_blocking(move || life.shutdown_timeout(PATIENCE));
     soon("the death", killed).await.unwrap();
     drop((hub, far));
@@ -157,8 +158,8 @@ async fn waiting_for_a_stream_can_be_given_up_at_any_point_without_losing_one() 
 
 #[tokio::test]
 async fn closing_everything_tells_each_peer_the_reason() {
-    // Whoever is paused for longer than a closed connection is remembered may ask about it first, and then the answer
-    // that it is forgotten overtakes the reason. So not every try must succeed, but nothing else may happen.
+    // A peer that is paused until the closed connection is forgotten may get a stateless reset before the
+    // close reason. Not every attempt must succeed, but no other outcome is allowed.
     for _ in 0..5 {
         if everybody_hears_the_reason().await {
             return;
@@ -233,7 +234,7 @@ async fn credentials_renewed_while_connected_drop_nothing_and_serve_new_connecti
 async fn dialling_where_nobody_listens_ends_at_the_deadline() {
     let fleet = Fleet::new();
     let node = fleet.member_with(&fleet.credentials(node_of("north")), |config| config.limits = hasty());
-    // Bound, so that no other process answers there, but nobody reads.
+    // Bind the port so that no other process answers there, but never read from it.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let error = node.transport.connect(silent.local_addr().unwrap(), Expected::Hub).await.unwrap_err();
     assert!(

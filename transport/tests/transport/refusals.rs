@@ -1,4 +1,4 @@
-//! Strangers, impostors and noise.
+//! Tests that unauthenticated clients, impostors and garbage datagrams are refused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use quinn::crypto::rustls::QuicClientConfig;
 
 use crate::stage::{Fleet, Member, connected, hasty, loopback, must_echo, must_still_serve, node_of, soon};
 
-/// A client that shows no certificate and speaks `alpn`.
+/// Returns a client without a certificate that uses the protocol `alpn`.
 pub(crate) fn stranger(fleet: &Fleet, alpn: &[u8]) -> (quinn::Endpoint, quinn::ClientConfig) {
     (quinn::Endpoint::client(loopback()).unwrap(), quic_config(stranger_tls(fleet, alpn)))
 }
@@ -27,13 +27,13 @@ fn quic_config(tls: rustls::ClientConfig) -> quinn::ClientConfig {
     quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()))
 }
 
-/// Whether `word` is among the last words of the peer. Somebody paused for long may hear instead that the connection is
-/// forgotten; what counts is what the peer itself has noted, which each test checks next.
+/// Returns `true` if the close message contains `word`. A client that was paused for long may get a stateless
+/// reset instead, so each test also checks the refusal that the peer recorded.
 fn says(end: &str, word: &str) -> bool {
     end.contains(word) || end == "reset by peer"
 }
 
-/// Dials and returns why it ended; the handshake itself may well succeed.
+/// Dials and returns the reason why the connection ended. The handshake itself may succeed.
 async fn end_of_stranger(to: &Member, (endpoint, config): (quinn::Endpoint, quinn::ClientConfig)) -> String {
     let connecting = endpoint.connect_with(config, to.addr, "codeco").unwrap();
     let end = soon("the end", async {
@@ -70,7 +70,7 @@ async fn member_of_a_foreign_authority_of_the_same_name_is_refused_by_both_sides
     let (fleet, foreign) = (Fleet::new(), Fleet::new());
     let mut hub = fleet.member(Role::Hub);
 
-    // It does not trust us either.
+    // The foreign member does not trust us either.
     let mut honest_foreigner = foreign.member(node_of("north"));
     let error = honest_foreigner.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
     assert!(matches!(error, ConnectError::NotTrusted { reason: RefusalReason::ForeignCa, .. }), "{error}");
@@ -78,7 +78,7 @@ async fn member_of_a_foreign_authority_of_the_same_name_is_refused_by_both_sides
     let noticed = soon("the hub to notice", hub.refusals.recv()).await.unwrap();
     assert_eq!(noticed.reason, RefusalReason::EndedByPeer);
 
-    // This one accepts anybody, but has a certificate from elsewhere.
+    // This client trusts our fleet, but presents a certificate from another authority.
     let mut hub = fleet.member(Role::Hub);
     let theirs = foreign.credentials(Role::Hub);
     let (endpoint, config) = impostor(&fleet, &theirs);
@@ -88,7 +88,7 @@ async fn member_of_a_foreign_authority_of_the_same_name_is_refused_by_both_sides
     must_still_serve(&fleet, &hub).await;
 }
 
-/// A client that trusts this fleet but shows `credentials` of another.
+/// Returns a client that trusts this fleet but presents `credentials` of another.
 fn impostor(fleet: &Fleet, credentials: &Credentials) -> (quinn::Endpoint, quinn::ClientConfig) {
     let mut tls = stranger_tls(fleet, ALPN_MEMBER);
     tls.client_auth_cert_resolver = CredentialsSlot::new(credentials.clone());
@@ -169,7 +169,8 @@ async fn member_whose_certificate_has_expired_is_refused_by_both_sides() {
 async fn wall_clock_set_back_does_not_bring_an_expired_certificate_to_life() {
     let fleet = Fleet::new();
     let hour = Duration::from_secs(3600);
-    // Certificates that will be valid for long were made two hours from now, as far as the hub's journal goes.
+    // The hub's clock floor is two hours ahead of its wall clock, so the node's one-hour certificate has
+    // expired.
     let node = fleet.member_with(&fleet.credentials_for(node_of("north"), hour), |_| {});
     let clock = fleet.clock.trust_clock();
     clock.raise_floor(codeco_protocol::units::WallTime(fleet.clock.now().0 + 2 * 3_600_000));
@@ -228,9 +229,9 @@ async fn member_of_a_later_version_says_hello_in_golden_bytes_and_loses_only_its
     let (endpoint, config) = impostor(&fleet, &fleet.credentials(node_of("north")));
     let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
-    // Stream kind; kind, flags and length of the message; «I speak 1 to 9».
+    // Stream kind; kind, flags and length of the message; a hello for versions 1 to 9.
     send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, 1, 9]).await.unwrap();
-    // «My life began at 7.»
+    // A life announcement with start time 7.
     send.write_all(&[10, 0, 0, 0, 1, 0, 0, 0, 7]).await.unwrap();
     let welcome = soon("the welcome", receive.read_to_end(100)).await.unwrap();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Members that cannot dial each other, and a relay between them.
+//! Tests of relaying between members that cannot dial each other.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::stage::{Fleet, Member, loopback, node_of, soon};
 
 const LONG: Duration = Duration::from_secs(600);
 
-/// A hub, and two members connected to it, whose packets to each other are lost.
+/// A hub and two members connected to it. Direct packets between the two members are dropped.
 struct Apart {
     fleet: Fleet,
     hub: Member,
     ends: [Member; 2],
-    /// To the hub, from each end; and the hub's ends of both.
+    /// Both ends of each member's connection to the hub, kept open.
     kept: Vec<PeerConnection>,
 }
 
@@ -34,7 +34,8 @@ async fn apart() -> Apart {
     ends_of_a_hub(true, loopback()).await
 }
 
-/// With or without that loss; without it packets are sent and received in batches.
+/// Builds the fixture. If `cut` is false, fault injection is off, so packets are sent and received in
+/// batches.
 async fn ends_of_a_hub(cut: bool, listen: SocketAddr) -> Apart {
     let fleet = Fleet::new();
     let limits = Limits {
@@ -75,7 +76,7 @@ async fn dial_relayed(from: &Transport, to: &Member, relay: &Member) -> Result<P
     soon("a relayed connection", from.connect(address, Expected::Id(to.transport.identity()))).await
 }
 
-/// Sends `len` bytes over a stream and has them come back.
+/// Sends `len` bytes over a stream and checks that they are echoed.
 async fn echo(near: &PeerConnection, far: &PeerConnection, len: usize) {
     let sent: Vec<u8> = (0..len).map(|n| u8::try_from(n % 251).unwrap()).collect();
     let there = async {
@@ -132,7 +133,8 @@ async fn batches_of_the_socket_are_taken_apart_for_relayed_peers_and_for_others_
     let dialled = dial_relayed(&a.transport, &b, &hub).await.unwrap();
     let accepted = soon("the other end", b.transport.accept()).await.unwrap();
     let direct = connect(&a, &b).await;
-    // All at once: the relayed one, the ones to the relay that it shares its addresses with, and a direct one.
+    // Use all connections at once: the relayed one, those to the relay (which share its addresses), and a
+    // direct one.
     tokio::join!(
         echo(&dialled, &accepted, 400_000),
         echo(&kept[0], &kept[1], 400_000),
@@ -163,12 +165,12 @@ async fn endpoints_that_speak_ipv6_relay_like_those_that_do_not() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_that_relays_is_not_taken_for_the_one_that_was_dialled() {
     let Apart { fleet, hub, ends: [a, b], kept: _kept } = apart().await;
-    // The one that is dialled turns out to be somebody else of the same fleet, at the other end of the same relay.
+    // The member behind the relay is not the expected one, although it belongs to the same fleet.
     let stranger = fleet.credentials(node_of("east")).identity().clone();
     let address = a.transport.relaying().open(id(&b), id(&hub)).unwrap();
     let refused = soon("a refusal", a.transport.connect(address, Expected::Id(stranger))).await.unwrap_err();
     assert!(matches!(refused, ConnectError::NotTrusted { .. }), "{refused}");
-    // A direct dial is lost.
+    // A direct dial times out.
     let lost = soon("a time-out", a.transport.connect(b.addr, Expected::Any)).await.unwrap_err();
     assert!(matches!(lost, ConnectError::Timeout { .. }), "{lost}");
 }
@@ -226,7 +228,7 @@ async fn packets_that_nobody_may_have_relayed_are_counted_and_go_nowhere() {
     .await;
     assert_eq!(hub.transport.relaying().stats().forwarded, 0);
     assert_eq!(b.transport.relaying().stats().delivered, 0);
-    // Where the relay is told not to relay, a dial ends like one to nobody.
+    // With relaying disabled at the hub, a relayed dial times out.
     hub.transport.relaying().serve(false);
     let refused = dial_relayed(&a.transport, &b, &hub).await.unwrap_err();
     assert!(matches!(refused, ConnectError::Timeout { addr, .. } if is_relayed(addr)), "{refused}");

@@ -1,4 +1,5 @@
-//! Fresh certificates, for members whose own has expired too; revocation; two authorities at once; unknown clocks.
+//! Tests of renewal (including expired certificates), revocation, two trusted authorities, and unknown
+//! clocks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::stage::{Fleet, connected, must_echo, must_still_serve, node_of, soon}
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Renews everybody who is let through.
+/// A renewal handler that renews every authenticated node.
 #[derive(Debug)]
 struct Desk {
     ca: Arc<Ca>,
@@ -144,7 +145,7 @@ async fn members_of_two_authorities_meet_while_both_are_trusted_and_not_after() 
     }
     must_echo(&near, &far).await;
     must_echo(&newer, &newer_far).await;
-    // The hub still shows a certificate of the old one.
+    // The hub still presents a certificate from the old authority.
     let error = node.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
     assert!(matches!(error, ConnectError::NotTrusted { reason: RefusalReason::ForeignCa, .. }), "{error}");
 }
@@ -165,7 +166,7 @@ async fn member_whose_clock_is_in_1970_connects_and_renews() {
     let fleet = Fleet::new();
     let hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(desk(&fleet)));
     let (key, credentials) = node_with_key(&fleet, HOUR);
-    // The last time it has noted is long before any of these certificates.
+    // The member's last persisted time is long before any of these certificates.
     let clock = TrustClock::with_source(|| WallTime(5_000));
     clock.raise_floor(WallTime(1_700_000_000_000));
     let node = fleet.member_with(&credentials, |config| config.clock = clock.clone());
@@ -175,7 +176,7 @@ async fn member_whose_clock_is_in_1970_connects_and_renews() {
     let grant = node.transport.renew_at(hub.addr, Expected::Hub, &request(&key)).await.unwrap();
     let renewed = grant.credentials(&key).unwrap();
     assert!(renewed.validity().not_after > credentials.validity().not_after);
-    // One whose clock is known does not believe what is dated after it.
+    // A member with a known clock rejects certificates that are not valid yet.
     let early = TrustClock::with_source(|| WallTime(1_700_000_000_000));
     let strict = fleet.member_with(&credentials, |config| config.clock = early);
     let error = strict.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();

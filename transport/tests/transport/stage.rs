@@ -1,4 +1,4 @@
-//! A small fleet on loopback for the tests to play on.
+//! Test fixtures: a small fleet on loopback.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use codeco_transport::{
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// Nothing in these tests takes long; a test that hangs should say where.
+/// Timeout for every wait, so that a hanging test reports the step that hangs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Waits for something that must happen soon.
@@ -40,7 +40,7 @@ pub(crate) fn node_of(name: &str) -> Role {
     Role::Node(cluster(name))
 }
 
-/// A wall clock that tests turn by hand; shared by all members of a fleet.
+/// A manually advanced wall clock, shared by all members of a fleet.
 #[derive(Clone)]
 pub(crate) struct HandClock(Arc<AtomicU64>);
 
@@ -148,7 +148,7 @@ pub(crate) async fn connected(from: &Member, to: &Member) -> (PeerConnection, Pe
     (dialled.unwrap(), accepted.unwrap())
 }
 
-/// Sends a word over a new stream and gets it back.
+/// Checks that a message sent over a new stream is echoed.
 pub(crate) async fn must_echo(near: &PeerConnection, far: &PeerConnection) {
     let speak = async {
         let (mut send, mut receive) = near.open_bi(StreamKind::Gossip).await.unwrap();
@@ -166,14 +166,14 @@ pub(crate) async fn must_echo(near: &PeerConnection, far: &PeerConnection) {
     soon("an echo", async { tokio::join!(speak, listen) }).await;
 }
 
-/// The proof after every refusal: an honest member still gets through.
+/// Checks that a legitimate member can still connect. Run after every refusal.
 pub(crate) async fn must_still_serve(fleet: &Fleet, to: &Member) {
     let good = fleet.member(node_of("good"));
     let (near, far) = connected(&good, to).await;
     must_echo(&near, &far).await;
 }
 
-/// Limits that end handshakes quickly.
+/// Returns limits with a short handshake deadline.
 pub(crate) fn hasty() -> Limits {
     Limits { handshake_deadline: Duration::from_millis(300), ..Limits::default() }
 }

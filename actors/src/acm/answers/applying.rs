@@ -1,4 +1,4 @@
-//! Taking applications in, once they are known to be right, and to be this home's.
+//! Applies an application after checking that it is valid and belongs to this home.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use crate::acm::fleet::{ApiError, Applied};
 use crate::clock::{boot_now, wall_now};
 use crate::swm::actor::ask;
 
-/// How long an apply waits for a second member to hold the specification.
+/// Time that an apply waits for a second member to store the specification.
 const DURABLE_WAIT: Duration = Duration::from_secs(3);
 
 impl MemberFleet {
-    /// The application in typed units, or what is wrong with it.
+    /// Returns the application in typed units, or its validation errors.
     pub(super) fn resolved(&self, app: &CodecoApp) -> Result<ResolvedApp, ApiError> {
         app.resolve(1).map_err(|details| {
             let message = details.first().map_or_else(String::new, ToString::to_string);
@@ -29,7 +29,7 @@ impl MemberFleet {
         })
     }
 
-    /// Fields without effect in this fleet, and values that are most likely slips.
+    /// Returns warnings about fields that have no effect in this fleet and values that are probably mistakes.
     pub(super) fn warnings(&self, app: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
         let (commons, mut warnings) = (&self.member.commons, without_effect(app, resolved));
         let has = |view: &View, fact: &str, value: &str| {
@@ -38,7 +38,7 @@ impl MemberFleet {
             })
         };
         let own = commons.own_view(boot_now());
-        // Nothing where no node has the runtime process; else whether all that have it can set limits.
+        // `None` if no node has the runtime `process`; otherwise true if all such nodes can enforce limits.
         let limits = commons.with_views(|views| {
             let plain = views.iter().chain([&own]).filter(|view| has(view, "runtime", "process"));
             plain.map(|view| has(view, "limits", "cgroup")).min()
@@ -47,7 +47,7 @@ impl MemberFleet {
         warnings
     }
 
-    /// The nodes, if the home needs them for this application: it may have had no use for them so far.
+    /// Returns the list of nodes if this application needs it: the home may not have tracked nodes so far.
     pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<NodeSeen>> {
         let needs = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
         needs.then(|| crate::acm::clusters::nodes(&self.member.commons))
@@ -97,7 +97,8 @@ impl MemberFleet {
         })
     }
 
-    /// On how many members the specification is durable, once that is two, or nobody else could be reached in time.
+    /// Waits until two members store the specification, or no keeper can be reached in time. Returns the
+    /// number of members that store it.
     pub(super) async fn wait_for_second(&self, uid: AppUid) -> u32 {
         let began = std::time::Instant::now();
         loop {
@@ -116,7 +117,7 @@ impl MemberFleet {
     }
 }
 
-/// An application that the home does not take as things stand.
+/// Returns the API error for an application that the home cannot accept in its current state.
 pub(super) fn not_taken(name: &AppName, why: &ApplyError) -> ApiError {
     let (status, code, next) = match why {
         ApplyError::Deleting { .. } => {

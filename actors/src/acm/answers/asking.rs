@@ -1,4 +1,4 @@
-//! Questions to other members, and one answer out of many. Whoever could not be asked is named.
+//! Queries other members and merges their answers. Warnings name the members that could not be asked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::fabric::{InspectError, InspectRequest, inspect};
 use crate::swm::actor::ask;
 
 impl MemberFleet {
-    /// Applications of this home, and of every other one that can be asked. What is asked for and not included is said.
+    /// Returns the applications of this home and of every reachable one, with warnings for matching
+    /// applications that are missing.
     pub(super) async fn all_apps(
         &self,
         filter: &Filter,
@@ -72,10 +73,10 @@ impl MemberFleet {
                 Err(why) => missing.push((identity, name, facts, why)),
             }
         }
-        // Where a home has yet to hear that another one has adopted an application, the higher epoch speaks for it.
+        // A home may not know yet that another one adopted its application: the higher epoch wins.
         apps.sort_by_key(|known| (known.uid, std::cmp::Reverse(known.app.epoch)));
         apps.dedup_by_key(|known| known.uid);
-        // A copy counts only where the home itself cannot be asked.
+        // A backup is shown only if the home itself is unreachable.
         for (uid, (mut snapshot, keeper)) in copies {
             let owner = snapshot.app.epoch.owner;
             let is_known = spoken.contains(&owner) || apps.iter().any(|known| known.uid == uid);
@@ -101,7 +102,7 @@ impl MemberFleet {
         Ok((apps, warnings))
     }
 
-    /// Asks every connected node that matches, all at once; those that do not answer are named.
+    /// Queries all matching connected nodes concurrently. Warnings name the nodes that do not answer.
     pub(super) async fn ask_nodes<T: DeserializeOwned + Told>(
         &self,
         filter: &Filter,
@@ -129,7 +130,7 @@ impl MemberFleet {
         (items, warnings)
     }
 
-    /// Asks the lead of each cluster that matches, all at once. Those without an answer are named.
+    /// Queries the leads of all matching clusters concurrently. Warnings name the clusters without an answer.
     pub(super) async fn ask_leads<T: DeserializeOwned>(
         &self,
         filter: &Filter,
@@ -155,7 +156,7 @@ impl MemberFleet {
         (items, warnings)
     }
 
-    /// Asks a node, which may be this very member.
+    /// Queries a node, which may be this member.
     pub(super) async fn inspect_node(
         &self,
         id: MemberId,
@@ -173,7 +174,8 @@ impl MemberFleet {
         inspect(&link, &request).await
     }
 
-    /// What this member itself tells, where it is asked of.
+    /// Returns this member's own `items` with fleet-wide names, or nothing if the filter excludes this
+    /// member.
     pub(super) fn told_here<T: Told>(&self, filter: &Filter, mut items: Vec<T>) -> Vec<T> {
         match self.member.commons.own.cluster() {
             None if filter.cluster.is_none() && filter.node.is_none() => items,

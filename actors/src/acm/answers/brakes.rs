@@ -1,4 +1,4 @@
-//! Releasing brakes, by an operator's word.
+//! Releases brakes at an operator's request.
 
 use codeco_protocol::api::{EventType, codes};
 use codeco_protocol::ids::ClusterName;
@@ -11,8 +11,8 @@ use crate::fabric::{InspectError, InspectRequest};
 use crate::swm::actor::ask;
 
 impl MemberFleet {
-    /// Of a cluster two brakes may be engaged: that of its lead, which misses nodes, and that of this home, which misses
-    /// the cluster. Both are released; it is an error if neither is.
+    /// Releases both brakes of a cluster: the lead's brake for missing nodes, and this home's brake for the
+    /// missing cluster. Fails if neither is released.
     pub(super) async fn release_brakes(&self, cluster: ClusterName) -> Result<BrakeView, ApiError> {
         let object = Some(format!("cluster/{cluster}"));
         let name = cluster.clone();

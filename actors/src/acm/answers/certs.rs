@@ -1,4 +1,4 @@
-//! Certificates of members as a member knows them; revocation and hand-over as the API asks for them.
+//! API answers about certificates: listing, revocation and hand-over of the authority.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,57 +19,57 @@ use crate::acm::fleet::{ApiError, Filter};
 use crate::evidence::Note;
 use crate::fabric::Commons;
 
-/// How far a hand-over to another authority has come.
+/// Phase of a hand-over to another authority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Handover {
-    /// There is none.
+    /// No hand-over is under way.
     None,
-    /// The successor is made known to all.
+    /// The successor is being announced to all members.
     MadeKnown,
-    /// The successor issues, and all get new certificates.
+    /// The successor is active, and all members get new certificates.
     Reissuing,
 }
 
-/// A member that was certified here.
+/// A member whose certificate this authority issued.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Certified {
-    /// Who.
+    /// The member's identity.
     pub identity: Identity,
-    /// When its last certificate from here ends.
+    /// Expiry of the last certificate that this authority issued to the member.
     pub not_after: WallTime,
 }
 
-/// How far a member has followed the authority, in its own words.
+/// A member's progress in following the authority, as the member reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
-    /// Version of the list it goes by.
+    /// Version of the trust list that the member uses.
     pub trust: u64,
-    /// The authority of its certificate.
+    /// The authority that its certificate chains to.
     pub authority: KeyHash,
 }
 
-/// What an authority does for people. Writes to disk.
+/// Operations of a certificate authority that the API offers. They write to disk.
 pub trait CertAuthority: Send + Sync + 'static {
-    /// Members certified here, whether they are heard or not.
+    /// Returns the members certified by this authority, whether reachable or not.
     fn members(&self) -> Vec<Certified>;
-    /// Revokes; `false` if it was revoked before.
+    /// Revokes a member or a certificate. Returns `false` if it was already revoked.
     ///
     /// # Errors
-    /// Why that could not be written down, for people.
+    /// A message for the user if the change could not be persisted.
     fn revoke(&self, what: Revoked) -> Result<bool, String>;
-    /// Begins a hand-over to a new authority; `false` if one is under way.
+    /// Begins a hand-over to a new authority. Returns `false` if one is already under way.
     ///
     /// # Errors
-    /// Why that could not be written down, for people.
+    /// A message for the user if the change could not be persisted.
     fn rotate(&self) -> Result<bool, String>;
-    /// How far a hand-over has come.
+    /// Returns the phase of the hand-over.
     fn handover(&self) -> Handover;
-    /// Members that the next step of a hand-over waits for.
+    /// Returns the members that the next step of the hand-over waits for.
     fn awaited(&self, standings: &BTreeMap<MemberId, Standing>) -> Vec<Identity>;
 }
 
-/// What a member's own words about its certificate come to.
+/// Summarises the certificate chain that a member has published.
 fn read(fact: &CertificateFact) -> Option<ChainSummary> {
     let chain: Vec<_> = fact.chain.iter().take(4).map(|der| der.as_slice().into()).collect();
     ChainSummary::of(&chain).ok()
@@ -79,7 +79,7 @@ fn authority_of(fact: &CertificateFact) -> Option<KeyHash> {
     fact.chain.last().and_then(|der| KeyHash::of_certificate(der).ok())
 }
 
-/// How far each member has followed the authority, in its own words.
+/// Returns the trust status that each member has published.
 pub fn standings(commons: &Commons) -> BTreeMap<MemberId, Standing> {
     commons.with_views(|views| {
         let told = views.iter().filter_map(|view| {
@@ -90,7 +90,7 @@ pub fn standings(commons: &Commons) -> BTreeMap<MemberId, Standing> {
     })
 }
 
-/// What is to be said of a node's identity beside its readiness.
+/// Returns a node's conditions that concern its identity: revocation and a wrong wall clock.
 pub(super) fn conditions(commons: &Commons, view: &View) -> Vec<Condition> {
     let mut conditions = Vec::new();
     let mut add = |kind: &str, reason: &str, message: &str, since| {
@@ -129,7 +129,7 @@ impl MemberFleet {
         self.member.commons.transport.trust()
     }
 
-    /// `CLUSTER/NODE`, the name of a hub, or the identity.
+    /// Returns `CLUSTER/NODE`, the name of a hub, or else the identity.
     fn called(&self, identity: &Identity) -> String {
         let name = if *identity == self.member.commons.own {
             Some(self.member.name.clone())
@@ -175,7 +175,7 @@ impl MemberFleet {
         })
     }
 
-    /// All certificates known, by member.
+    /// Lists all known certificates, sorted by member.
     pub(super) fn certs_now(&self, filter: &Filter) -> List<CertView> {
         let (commons, now) = (&self.member.commons, self.member.commons.transport.clock().now());
         let mut told: BTreeMap<MemberId, CertView> = BTreeMap::new();
@@ -228,7 +228,7 @@ impl MemberFleet {
         List::new("Cert", certs)
     }
 
-    /// What people mean: a member, by name or id, or a certificate, by serial number.
+    /// Resolves the target of a revocation: a member by name or id, or a certificate by serial number.
     fn target(&self, target: &str) -> Result<(Revoked, String), ApiError> {
         let certs = self.certs_now(&Filter::default()).items;
         let own = self.member.commons.own.id;

@@ -1,4 +1,4 @@
-//! Who votes in a cluster, by an operator's word.
+//! Operator requests that change the electorate of a cluster.
 
 use codeco_protocol::api::{EventType, codes};
 use codeco_protocol::ids::{ClusterName, NodeName, Role};
@@ -10,7 +10,8 @@ use crate::evidence::Note;
 use crate::fabric::{InspectRequest, inspect};
 
 impl MemberFleet {
-    /// A cluster has one electorate: another one needs the first one's lead revoked, and the cluster declared lost.
+    /// Fails if the cluster already has an electorate. A new one requires revoking the old lead and declaring
+    /// the cluster lost.
     pub(super) async fn may_be_founded(&self, scope: &Role) -> Result<(), ApiError> {
         let refused = |object: Option<String>, message: String, next: &str| {
             Err(error(409, codes::ELECTORATE_EXISTS, object, message, next))
@@ -37,7 +38,7 @@ impl MemberFleet {
         Ok(())
     }
 
-    /// Passes an operator's word on to the node that is to vote alone, with the highest version and term seen.
+    /// Orders `node` to become the only voter, and passes it the highest version and term seen.
     pub(super) async fn impose_electorate(
         &self,
         cluster: &ClusterName,

@@ -1,4 +1,4 @@
-//! The fleet as the API sees it.
+//! The implementation of the API's `Fleet` trait for a member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,20 +28,20 @@ use crate::mdm::selected;
 use crate::process::{Faults, Member, Reach};
 use crate::swm::actor::ask;
 
-/// Longest life of a join token.
+/// Maximum lifetime of a join token, in seconds.
 const TOKEN_LIFE_MAX: u64 = 30 * 24 * 3_600;
 
-/// What a member knows, asks of others, and does for people.
+/// Answers API requests from a member's own state and by querying other members.
 pub struct MemberFleet {
     /// The member.
     pub member: Arc<Member>,
-    /// Its home of applications.
+    /// The member's home actor, which owns its applications.
     pub home: HomeRef,
-    /// Who makes join tokens, if this member is an authority.
+    /// The issuer of join tokens, if this member is an authority.
     pub registrar: Option<Registrar>,
-    /// Who certifies and revokes, if this member is an authority.
+    /// The certificate authority, if this member is one.
     pub authority: Option<Arc<dyn CertAuthority>>,
-    /// Faults of this process.
+    /// Fault injection for this process.
     pub faults: Faults,
 }
 
@@ -77,8 +77,8 @@ impl MemberFleet {
         nodes
     }
 
-    /// How members are called by people, by the identity in their certificates: who has just joined is known to others
-    /// by that alone.
+    /// Maps certificate identities to display names. Other members know a newly joined member only by its
+    /// identity.
     pub(super) fn member_names(&self) -> BTreeMap<String, String> {
         let identity = |identity: &Identity| identity.to_string().trim_start_matches('/').to_owned();
         let own = [(identity(&self.member.commons.own), self.member.name.clone())];
@@ -97,7 +97,8 @@ impl MemberFleet {
         self.find_node_by(member, |node| node.age_ms)
     }
 
-    /// A machine that was installed anew is another member under the same name: of these the one with the least `key`.
+    /// Finds a node by name. A reinstalled machine is a new member with the same name, so the match with the
+    /// smallest `key` is chosen.
     pub(super) fn find_node_by(
         &self,
         member: &str,
@@ -137,8 +138,8 @@ pub(super) fn matches(filter: &Filter, snapshot: &AppSnapshot) -> bool {
     filter.names(&context.namespace, &context.name)
 }
 
-/// Whether a decision is about what is asked for: nodes decide about their own cluster, a home about every one that it
-/// looked at.
+/// Returns `true` if a decision matches the filter. A node's decision concerns its own cluster; a home's
+/// concerns every cluster that it considered.
 fn wanted(filter: &Filter, decision: &DecisionView) -> bool {
     let of_namespace = filter.namespace.as_ref().is_none_or(|namespace| decision.namespace == *namespace);
     let replica = filter.replica.as_ref().is_none_or(|replica| {

@@ -1,4 +1,4 @@
-//! Removing a node for good.
+//! Permanent removal of nodes and clusters.
 
 use codeco_membership::Liveness;
 use codeco_protocol::api::codes;
@@ -9,7 +9,8 @@ use crate::acm::fleet::{ApiError, Filter};
 use crate::fabric::{InspectError, InspectRequest, inspect};
 
 impl MemberFleet {
-    /// The node itself decides whether it has nothing left; then it says good-bye, so that nobody waits to miss it.
+    /// Asks a node to leave. The node checks that it has no copies left and announces its departure, so that
+    /// no member waits for a timeout.
     pub(super) async fn leave(&self, cluster: &ClusterName, node: &NodeName) -> Result<(), ApiError> {
         let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
         let object = Some(format!("node/{name}"));
@@ -32,7 +33,7 @@ impl MemberFleet {
         }
     }
 
-    /// The lead strikes it from its journal first; then everybody who can be reached forgets it.
+    /// Removes a node: first from the lead's journal, then from every reachable member.
     pub(super) async fn forget(
         &self,
         cluster: &ClusterName,
@@ -78,14 +79,15 @@ impl MemberFleet {
                 warnings.push(format!("node {who} {why}: it may tell of {name} again; forget it again then"));
             }
         }
-        // Last, because names are looked up here.
+        // This member goes last, because names are resolved here.
         if let Err(why) = self.ask_member(self.member.commons.own.id, InspectRequest::Forget(id)).await {
             warnings.push(format!("this member itself {why}"));
         }
         Ok(warnings)
     }
 
-    /// A whole cluster has no lead that could strike its nodes out: everybody else forgets them.
+    /// Removes all nodes of a cluster. No lead is left to unenrol them, so the other members just forget
+    /// them.
     pub(super) async fn forget_all_of(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {
         let (commons, object) = (&self.member.commons, Some(format!("cluster/{cluster}")));
         let (gone, others): (Vec<_>, Vec<_>) =
@@ -109,7 +111,7 @@ impl MemberFleet {
             ));
         }
         self.declare_cluster_lost(cluster.clone()).await?;
-        // Leads pass on what they know of other clusters.
+        // Leads must forget the nodes too, because they forward their views of other clusters.
         let leads = others.iter().filter(|node| node.lead && node.id != commons.own.id && answers(node.id));
         let leads = leads.map(|node| (node.id, format!("node {}/{}", node.cluster, node.name)));
         let (gone, cluster) = (&gone, &cluster);
@@ -125,10 +127,10 @@ impl MemberFleet {
         Ok(futures::future::join_all(all).await.into_iter().flatten().collect())
     }
 
-    /// Who votes in a cluster, by the words of its lead, and whether they are alive.
+    /// Returns the voters of a cluster as its lead reports them, each with `true` if it is alive.
     fn voters_of(&self, cluster: &ClusterName) -> Vec<(MemberId, bool)> {
         let commons = &self.member.commons;
-        // A lead that answers for itself has no view of itself among those of others.
+        // This member may be the lead, and its own view is not among the views of the others.
         let own = commons.own_view(crate::clock::boot_now());
         let voters = commons.with_views(|views| {
             let of_cluster =
@@ -144,7 +146,7 @@ impl MemberFleet {
         voters.into_iter().map(|member| (member, alive(member))).collect()
     }
 
-    /// Who leads a cluster, by the words of its members.
+    /// Returns the lead of a cluster according to the views of its members.
     pub(super) fn lead_of(&self, cluster: &ClusterName) -> Option<MemberId> {
         let commons = &self.member.commons;
         let own = &commons.own;
@@ -153,12 +155,12 @@ impl MemberFleet {
             let facts = facts.filter_map(|view| Some((view.cluster()?.term, view.identity.id)));
             facts.max()
         });
-        // A lead that answers for itself has no view of itself.
+        // This member may be the lead, and it stores no view of itself.
         let leads = own.cluster() == Some(cluster) && self.member.fact().lead == Some(own.id);
         if leads { Some(own.id) } else { of_views.map(|(_, lead)| lead) }
     }
 
-    /// Asks a member, this one too.
+    /// Queries a member, which may be this one.
     pub(super) async fn ask_member(
         &self,
         member: MemberId,
@@ -176,7 +178,7 @@ impl MemberFleet {
     }
 }
 
-/// Why a cluster with these voters, alive or not, could elect nobody any more once this member has left.
+/// Returns a message if the voters that are alive would no longer be a majority once `member` has left.
 fn keeps_no_majority(voters: &[(MemberId, bool)], member: MemberId) -> Option<String> {
     if !voters.iter().any(|(voter, _)| *voter == member) {
         return None;

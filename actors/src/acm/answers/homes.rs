@@ -1,4 +1,4 @@
-//! The home of a name: this member, another one, or one that will not return.
+//! Finds the home of an application name, and takes an application over from a home that will not return.
 
 use std::time::{Duration, Instant};
 
@@ -11,18 +11,19 @@ use super::naming::called;
 use crate::acm::fleet::{ApiError, Filter};
 use crate::swm::actor::ask;
 
-/// Longest wait for a home to find out whose a name is: a little more than it takes for that.
+/// Maximum wait for a home to settle the ownership of a name: slightly longer than its inquiry takes.
 const VERDICT_WAIT: Duration = Duration::from_micros(INQUIRY_MAX.0 + 2_000_000);
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
 impl MemberFleet {
-    /// An error if another member speaks for an application of this name, or did until it vanished, and this one does not.
+    /// Fails if this member is not the home of the name and another member is, or was until it vanished.
     pub(super) async fn is_ours(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
         let (own, began) = (self.member.commons.own.id, Instant::now());
         let heard: Vec<_> = self.member.commons.with_views(|views| {
             let facts = views.iter().flat_map(|view| view.apps().map(move |app| (view.identity.id, app)));
             let named = facts.filter(|(_, app)| app.namespace == *namespace && app.name == *name);
-            // A keeper's word counts only where the home's own is missing: the copy may have outlived a deletion.
+            // A keeper's claim is used only if there is no view of the home: the backup may have outlived a
+            // deletion.
             let has_view = |home| views.iter().any(|view| view.identity.id == home);
             let counts = named
                 .filter(|(by, app)| *by == app.epoch.owner || !(app.deleting || has_view(app.epoch.owner)));
@@ -47,7 +48,8 @@ impl MemberFleet {
         }
     }
 
-    /// An error if an application that was just created gives way to one that another home took a moment earlier.
+    /// Fails if a newly created application loses its name to one that another home accepted slightly
+    /// earlier.
     pub(super) async fn keeps_its_name(
         &self,
         uid: AppUid,
@@ -70,7 +72,7 @@ impl MemberFleet {
         Ok(())
     }
 
-    /// Makes this hub the home of an application, from a keeper's copy.
+    /// Makes this hub the home of an application, using a keeper's backup.
     pub(super) async fn become_home(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
         let object = Some(format!("app/{name}"));
         let refused = |why: &str, next| {

@@ -1,6 +1,7 @@
-//! The intents of a manifest: as placement gets them, as people are told they hold, and those that have no effect yet.
+//! The intents of a manifest: conversion for placement, effective values for users, and warnings.
 //!
-//! Whoever applies an intent without effect is told, because an intent silently dropped is worse than one refused.
+//! An intent without effect produces a warning, because silently dropping an intent is worse than refusing
+//! it.
 
 use std::fmt::Display;
 
@@ -11,10 +12,11 @@ use codeco_protocol::api::{
 use codeco_protocol::demands::{Apart, Level};
 use codeco_protocol::workload::PartitionPolicy;
 
-/// Most fields in one warning.
+/// Maximum number of fields in one warning.
 const FIELDS_NAMED_MAX: usize = 16;
 
-/// Every intent as it holds, defaults filled in, from the manifest a home keeps. Empty if that cannot be read.
+/// Returns the effective intents of a stored manifest, with defaults filled in. Empty if the manifest cannot
+/// be parsed.
 pub(super) fn effective(manifest_json: &str) -> Vec<IntentView> {
     let app: Option<CodecoApp> = serde_json::from_str(manifest_json).ok();
     let Some(resolved) = app.and_then(|app| app.resolve(1).ok()) else { return Vec::new() };
@@ -113,7 +115,7 @@ fn of_service(service: &ResolvedService) -> Vec<IntentView> {
     intents
 }
 
-/// One sentence for each intent of `app` that nothing acts on yet.
+/// Returns a warning for each intent of `app` that has no effect yet.
 pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
     let mut warnings = app.warnings();
     if let Some(channel) = resolved.channels.iter().find(|channel| channel.to_app.is_some()) {
@@ -125,7 +127,7 @@ pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<Str
     warnings
 }
 
-/// Fields that nodes with the runtime `process` cannot obey: a sentence for each service.
+/// Returns a warning for each service with fields that the runtime `process` does not support.
 pub(super) fn beyond_processes(resolved: &ResolvedApp, limits: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     for service in &resolved.services {

@@ -1,4 +1,4 @@
-//! Looking at the network and at the health of members, and faults for drills.
+//! Diagnostics: network links, health checks of members, and fault injection for drills.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,11 +18,12 @@ use crate::fabric::{InspectRequest, inspect};
 use crate::netma::{Place, estimates};
 use crate::process::{Fault, Others, check_up};
 
-/// A clock that is off by more than this confuses people; certificates bear ten times as much.
+/// Clock skew that causes a warning, and skew that fails the check. Certificates tolerate ten times the
+/// latter.
 const SKEW_MS: (i64, i64) = (1_000, 60_000);
 
 impl MemberFleet {
-    /// This member as people call it.
+    /// Returns the display name of this member.
     pub(super) fn own_name(&self) -> String {
         match self.member.commons.own.cluster() {
             Some(cluster) => format!("{cluster}/{}", self.member.name),
@@ -30,17 +31,17 @@ impl MemberFleet {
         }
     }
 
-    /// Whether a question is about this very member.
+    /// Returns `true` if the filter includes this member.
     fn asks_own(&self, filter: &Filter) -> bool {
         let cluster = filter.cluster.as_ref().is_none_or(|c| self.member.commons.own.cluster() == Some(c));
         let node = filter.node.as_ref().is_none_or(|n| n.as_str() == self.member.name);
         cluster && node && (filter.node.is_none() || self.member.commons.own.cluster().is_some())
     }
 
-    /// Links as their near ends have measured them, and estimates for pairs that nobody has.
+    /// Returns the links as measured at their source, and estimates for pairs that were never measured.
     pub(super) async fn links_now(&self, filter: &Filter) -> (Vec<LinkView>, Vec<String>) {
         let (mut links, mut warnings) = self.ask_nodes::<LinkView>(filter, InspectRequest::Links).await;
-        // Who has just joined may be known to the member asked by its identity alone.
+        // The queried member may know a newly joined peer only by its identity.
         let names = self.member_names();
         for link in &mut links {
             if let Some(name) = names.get(&link.to) {
@@ -61,7 +62,7 @@ impl MemberFleet {
         (links, warnings)
     }
 
-    /// Members that live, with the points they spread.
+    /// Returns the members that are alive, with their published network coordinates.
     fn places(&self, filter: &Filter) -> Vec<Place> {
         let (commons, now) = (&self.member.commons, boot_now());
         let own = Place {
@@ -93,7 +94,7 @@ impl MemberFleet {
         places
     }
 
-    /// Has every member that is meant look after itself.
+    /// Runs the health checks on every member that matches the filter.
     pub(super) async fn doctor_now(&self, filter: &Filter) -> DoctorView {
         let own = self.own_name();
         let own_checks = async {
@@ -125,7 +126,7 @@ impl MemberFleet {
         DoctorView { now: wall_now(), hubs: self.hub_addresses(), checks, warnings }
     }
 
-    /// Where hubs can be dialled: this one, if it is one, and those it knows.
+    /// Returns the addresses of the known hubs, including this member if it is one.
     fn hub_addresses(&self) -> Vec<String> {
         let commons = &self.member.commons;
         let own = commons.own.is_hub().then(|| commons.address()).flatten();
@@ -136,7 +137,7 @@ impl MemberFleet {
         all
     }
 
-    /// Injects a fault into a member: a node by its name, or the process that answers.
+    /// Injects a fault into the named node, or into this process.
     pub(super) async fn inject(&self, member: String, wish: FaultWish) -> Result<(), ApiError> {
         let refused = |why: String| {
             error(409, codes::FAULT_REFUSED, Some(format!("member/{member}")), why, "nothing was done")
@@ -189,7 +190,7 @@ impl MemberFleet {
         })
     }
 
-    /// A node, or a hub by its name.
+    /// Finds a node or a hub by name.
     fn find_member(&self, name: &str) -> Result<MemberId, ApiError> {
         if name == self.member.name || name == self.own_name() {
             return Ok(self.member.commons.own.id);
@@ -217,10 +218,10 @@ async fn ask_for_check_up(link: Arc<PeerConnection>, name: String) -> Result<Vec
     Ok(checks)
 }
 
-/// The clock of one that said `theirs` at some time between `asked` and `took` milliseconds later.
+/// Checks a peer's clock, which read `theirs` at some moment between `asked` and `took` milliseconds later.
 fn clock(theirs: WallTime, asked: WallTime, took: u64) -> CheckView {
     let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
-    // It said so at the end of its checks: nothing is known but that this was in between.
+    // The peer read its clock after its checks: all that is known is that this lies within the interval.
     let (ahead, behind) = (
         signed(theirs.0).saturating_sub(signed(asked.0.saturating_add(took))),
         signed(asked.0).saturating_sub(signed(theirs.0)),

@@ -1,21 +1,21 @@
-//! The answers of a member of the fleet to what people ask of it.
+//! A member's answers to API requests.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `fleet` | what is asked |
-//! | `asking` | of whom it is found out, and one answer out of many |
-//! | `applying` | taking applications in |
-//! | `homes` | whose a name is, and taking an application over |
-//! | `views` | from what the member knows to what people read |
+//! | `fleet` | the `Fleet` implementation |
+//! | `fan_out` | querying other members and merging their answers |
+//! | `applying` | applying applications |
+//! | `homes` | the home of a name, and taking an application over |
+//! | `views` | conversion of the member's state to API views |
 //! | `planning` | dry runs, and taking nodes and clusters out of use |
-//! | `intents` | intents: as placement gets them, as they hold, and those without effect yet |
-//! | `looking` | links, check-ups, faults for drills |
-//! | `forgetting` | removing a node for good |
-//! | `electorates` | who votes, by an operator's word |
+//! | `intents` | intents: conversion, effective values, warnings |
+//! | `diagnostics` | links, health checks, faults for drills |
+//! | `removal` | removing nodes permanently |
+//! | `electorates` | operator changes to an electorate |
 //! | `brakes` | releasing brakes |
-//! | `rebalancing` | better places for what runs |
+//! | `rebalancing` | moving running copies to better nodes |
 //! | `certs` | certificates, revocation, the authority |
-//! | `naming` | names that are clear in the whole fleet |
+//! | `naming` | names that are unique in the whole fleet |
 
 mod applying;
 mod asking;

@@ -1,19 +1,19 @@
-//! Names that are clear in the whole fleet. A node speaks of itself and its cluster by short names; people read answers
+//! Fleet-wide names. A node uses short names for itself and its cluster's nodes, but users read the answers
 //! of many clusters side by side.
 
 use codeco_membership::View;
 use codeco_protocol::api::{ActorView, DecisionLevel, DecisionView, EventView, LinkView};
 use codeco_protocol::ids::ClusterName;
 
-/// A member as people call it: `CLUSTER/NODE`, or a hub's name.
+/// Returns the display name of a member: `CLUSTER/NODE`, or the name of a hub.
 pub(in crate::acm) fn called(view: &View) -> String {
     let name = view.member().map_or("", |member| &member.name);
     view.identity.cluster().map_or_else(|| name.to_owned(), |cluster| format!("{cluster}/{name}"))
 }
 
-/// Something that a node has told.
+/// An item in a node's answer whose short names can be made fleet-wide.
 pub(super) trait Told {
-    /// Makes its names clear: `node` of `cluster` has told it.
+    /// Qualifies the names in this item, which `node` of `cluster` reported.
     fn told_by(&mut self, cluster: &ClusterName, node: &str);
 }
 
@@ -50,7 +50,7 @@ impl Told for DecisionView {
     }
 }
 
-/// The name of a node as `CLUSTER/NODE`. A node's name has no slash of its own.
+/// Rewrites a node name as `CLUSTER/NODE`. A short node name contains no slash.
 fn qualify(name: &mut String, cluster: &ClusterName) {
     if !name.contains('/') {
         *name = format!("{cluster}/{name}");

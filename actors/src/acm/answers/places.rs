@@ -1,4 +1,4 @@
-//! Nodes and clusters as people read them.
+//! API views of nodes and clusters.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,12 @@ use super::views::count;
 use crate::clock::wall_now;
 use crate::fabric::Commons;
 
-/// The belief about a member; of this very one there is no doubt.
+/// Returns the liveness of a member. This member itself is always alive.
 pub(super) fn liveness(commons: &Commons, view: &View) -> Option<Liveness> {
     if view.identity == commons.own { Some(Liveness::Alive) } else { commons.liveness(view.identity.id) }
 }
 
-/// A node in its own words, and how fresh they are.
+/// Builds the API view of a node from the node's own report, including the age of that report.
 pub(super) fn node_view(commons: &Commons, view: &View, now: BootTime) -> Option<NodeView> {
     let cluster = view.identity.cluster()?.clone();
     let member = view.member()?;
@@ -92,7 +92,7 @@ pub(super) fn node_view(commons: &Commons, view: &View, now: BootTime) -> Option
     })
 }
 
-/// A node that has promised all of its processor, memory or pods, but for a fiftieth.
+/// Returns the condition `Full` if less than 2 % of a node's CPU, memory or pods are free.
 fn full(facts: &NodeFacts, since: WallTime) -> Option<Condition> {
     let amounts = |of: &Resources| [of.cpu.0, of.memory.0, of.extended.get(PODS).copied().unwrap_or(0)];
     let all = ["cpu", "memory", PODS].into_iter().zip(amounts(&facts.free)).zip(amounts(&facts.capacity));
@@ -109,13 +109,13 @@ fn full(facts: &NodeFacts, since: WallTime) -> Option<Condition> {
     })
 }
 
-/// An operator's order that keeps work from a node.
+/// Returns the condition of a node that an operator has cordoned or is draining.
 fn upkeep(facts: &NodeFacts, cluster: &ClusterName, since: WallTime) -> Option<Condition> {
     let kind = if facts.draining { "Draining" } else { "Cordoned" };
     facts.cordoned.then(|| ordered(kind, &format!("{cluster}/{}", facts.name), since))
 }
 
-/// The condition of a place that takes no work until it is uncordoned.
+/// Returns the condition of a node or cluster that accepts no new work until it is uncordoned.
 pub(super) fn ordered(kind: &str, place: &str, since: WallTime) -> Condition {
     Condition {
         kind: kind.into(),
@@ -126,7 +126,7 @@ pub(super) fn ordered(kind: &str, place: &str, since: WallTime) -> Condition {
     }
 }
 
-/// Clusters: those whose lead describes them, and those of which only nodes are known.
+/// Builds the API views of all clusters, including those of which only nodes are known and no lead.
 pub(super) fn cluster_views(commons: &Commons, nodes: &[NodeView], now: BootTime) -> Vec<ClusterView> {
     let mut rows: BTreeMap<ClusterName, ClusterView> = BTreeMap::new();
     let own = commons.own_view(now);
@@ -179,7 +179,7 @@ pub(super) fn cluster_views(commons: &Commons, nodes: &[NodeView], now: BootTime
             age_ms: node.age_ms,
         });
     }
-    // No lead counts them, or its count is the past.
+    // Without a lead the node counts are missing or stale, so count the nodes here.
     for row in rows.values_mut().filter(|row| row.status == ClusterStatus::NoLead) {
         let own = || nodes.iter().filter(|node| node.cluster == row.name);
         (row.nodes_ready, row.nodes) = (count(own().filter(|node| node.ready)), row.nodes.max(count(own())));

@@ -17,9 +17,9 @@ use crate::evidence::{Note, decision_view};
 use crate::fabric::InspectRequest;
 use crate::swm::actor::ask;
 
-/// Pause between two looks at a plan.
+/// Interval between polls for a finished plan.
 const LOOK: Duration = Duration::from_millis(10);
-/// How long a plan may take.
+/// Maximum duration of a plan.
 const PLAN_DEADLINE: Duration = Duration::from_secs(3);
 
 impl MemberFleet {
@@ -33,7 +33,7 @@ impl MemberFleet {
             let message = format!("{name} cannot be planned now: {why}");
             error(503, codes::HOME_UNAVAILABLE, object.clone(), message, "plan again; nothing was changed")
         };
-        // What would be refused is not planned.
+        // An application that an apply would refuse is not planned either.
         self.is_ours(&namespace, &name).await?;
         let (nodes, next) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());
@@ -72,7 +72,7 @@ impl MemberFleet {
         Ok(PlanView { namespace, app: name, generation, changes, differences, replicas, warnings })
     }
 
-    /// What of `app` would find no node: a sentence for each service. Nothing if that cannot be found out now.
+    /// Returns a warning for each service of `app` that no node can take. Empty if no plan can be made now.
     pub(super) async fn infeasible(&self, app: &CodecoApp) -> Vec<String> {
         let Ok(plan) = self.plan_one(app).await else { return Vec::new() };
         let mut told: Vec<String> = Vec::new();
@@ -131,7 +131,7 @@ impl MemberFleet {
     ) -> Result<(), ApiError> {
         let object = Some(format!("cluster/{cluster}"));
         let name = cluster.clone();
-        // The home hears of a cluster a moment after `get clusters` lists it.
+        // The home learns of a cluster slightly after `get clusters` lists it.
         let is_listed =
             !self.nodes_now(&Filter { cluster: Some(name.clone()), ..Filter::default() }).is_empty();
         let known = ask(&self.home, move |home, now, out| {

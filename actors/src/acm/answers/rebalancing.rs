@@ -1,4 +1,5 @@
-//! Better places for what runs in a cluster: found, and taken, by its lead.
+//! Rebalancing: asks the lead of a cluster to find better nodes for running copies, and optionally to move
+//! them.
 
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::ClusterName;

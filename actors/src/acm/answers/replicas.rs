@@ -1,4 +1,4 @@
-//! Questions to the node of one replica: its log, a command in it.
+//! Requests to the node that runs a replica: reading its log, running a command in it.
 
 use codeco_protocol::api::{ErrorCode, codes};
 use codeco_protocol::ids::ReplicaId;
@@ -10,7 +10,8 @@ use crate::clock::boot_now;
 use crate::fabric::{InspectError, InspectRequest};
 
 impl MemberFleet {
-    /// `refused` is the status and the code of a refusal by the node.
+    /// Sends a request to the replica's node. `refused` is the HTTP status and error code to use if the node
+    /// refuses.
     pub(super) async fn ask_replica(
         &self,
         (namespace, app, service, index): ReplicaName,

@@ -1,4 +1,4 @@
-//! Findings of `codeco doctor` that no member can make of itself: clusters and applications that do not get on.
+//! Fleet-level checks of `codeco doctor`, which no member can run on itself: stuck clusters and applications.
 
 use codeco_protocol::api::{
     AppPhase, AppView, CheckView, ClusterStatus, ClusterView, Condition, ConditionStatus, NodeView, Verdict,
@@ -8,7 +8,8 @@ use super::fleet::MemberFleet;
 use crate::acm::fleet::{Filter, Fleet as _};
 
 impl MemberFleet {
-    /// One finding for each cluster, node and application that is asked about and needs an operator.
+    /// Returns a finding for each cluster, node and application that matches the filter and needs an
+    /// operator.
     pub(super) async fn stuck(&self, filter: &Filter) -> Vec<CheckView> {
         let nodes = self.nodes_now(filter);
         let mut checks: Vec<CheckView> = nodes.iter().filter_map(of_node).collect();

@@ -1,4 +1,4 @@
-//! Earlier versions of an application, and the same version once more.
+//! Revision history and restart of an application.
 
 use codeco_protocol::api::{List, RevisionView, codes};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};

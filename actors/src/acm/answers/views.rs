@@ -1,4 +1,4 @@
-//! Applications and their replicas as people read them.
+//! API views of applications and their replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,24 +18,24 @@ use crate::clock::wall_now;
 use crate::evidence::profile_of;
 use crate::fabric::Commons;
 
-/// What is said of a replica about which no cluster has answered yet.
+/// Status message of a replica for which no cluster has bid yet.
 pub const ASKING_FOR_BIDS: &str = "asking clusters for bids";
 const FURTHER_COPY: &str = "a further copy of this replica";
 /// A view older than this is stale: its owner's heartbeat is late.
 const STALE_MS: u64 = 3_500;
 
-/// An application as its home has it, taken out of the home actor.
+/// A snapshot of an application, copied out of the home actor.
 #[derive(Debug, Clone)]
 pub(super) struct AppSnapshot {
     pub(super) uid: AppUid,
     pub(super) app: App,
-    /// How far changes of its services have come.
+    /// Rollout progress of each service.
     pub(super) changes: Vec<(ServiceName, Progress)>,
-    /// Where its home is, if not here.
+    /// Name of its home, if that is another member.
     pub(super) home: Option<String>,
 }
 
-/// All applications of a home.
+/// Returns snapshots of all applications of a home.
 pub(super) fn snapshot(home: &Home) -> Vec<AppSnapshot> {
     home.apps()
         .map(|(uid, app)| {
@@ -46,23 +46,24 @@ pub(super) fn snapshot(home: &Home) -> Vec<AppSnapshot> {
         .collect()
 }
 
-/// A copy of a replica, in the words of its node.
+/// A copy of a replica, as its node reports it.
 #[derive(Debug, Clone)]
 struct Copy {
     fact: ReplicaFact,
     cluster: ClusterName,
     node: Option<NodeName>,
     liveness: Liveness,
-    /// Why the node, though it is heard, cannot know how its replicas are.
+    /// Set if the node is reachable but cannot track the state of its copies: the reason.
     blind: Option<String>,
     age_ms: u64,
 }
 
-/// All copies the hub has heard of, newest token first, and what nodes say that applications have used.
+/// All copies known to this member, newest token first, and the energy use of applications as nodes report
+/// it.
 pub(super) struct Copies {
     of: BTreeMap<ReplicaId, Vec<Copy>>,
     energy: BTreeMap<(AppUid, EnergySource), MicroJoules>,
-    /// Nodes that run something of an application and do not know what it uses.
+    /// Nodes that run copies of an application but report no energy use for it.
     unmetered: BTreeMap<AppUid, BTreeSet<String>>,
 }
 
@@ -104,7 +105,7 @@ impl Copies {
         Self { of: copies, energy, unmetered }
     }
 
-    /// What an application has used.
+    /// Returns the energy that an application has used.
     fn energy_of(&self, app: AppUid) -> EnergyView {
         let used = self.energy.iter().filter(|((of, _), _)| *of == app);
         EnergyView {
@@ -115,7 +116,7 @@ impl Copies {
         }
     }
 
-    /// On which node a replica runs, for its logs: a live copy before a silent one.
+    /// Returns the node to ask for a replica's logs, preferring a node that is alive.
     pub(super) fn node_of(&self, replica: &ReplicaId) -> Option<(ClusterName, NodeName)> {
         let list = self.of.get(replica)?;
         let alive = |copy: &&Copy| copy.liveness == Liveness::Alive;
@@ -145,7 +146,8 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         for copy in list.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token)) {
             let mut row = copy_row(snapshot, service, *index, copy);
             if copy.liveness != Liveness::Alive && row.ready {
-                // It ran when its node was last heard; another one runs now, and this one must not pass for a second.
+                // The copy was running when its node last reported. It has been replaced and must not look
+                // like a second running copy.
                 row.ready = false;
                 row.phase = ReplicaPhase::Unknown;
             }
@@ -156,7 +158,8 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
     rows
 }
 
-/// A job stays finished whatever has become of its node. One with a schedule says when it runs next.
+/// Marks the row of a finished job, which stays finished whatever happens to its node. A scheduled job shows
+/// its next run.
 fn note_end(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaView) {
     let rests =
         replica.mandate.as_ref().is_some_and(|held| held.run == Some(RunPhase::Finished) && !held.recalling);
@@ -164,7 +167,7 @@ fn note_end(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaV
     let next = service.and_then(|service| service.spec.schedule()?.next_after(wall_now()));
     if !app.deleting && !row.ready && (next.is_some() || app.has_finished(&row.service, row.index)) {
         (row.phase, row.stale) = (ReplicaPhase::Finished, false);
-        // A drained node has nothing of it any more.
+        // A drained node no longer holds the finished copy.
         row.node = row.node.take().filter(|_| has_copy);
         row.message = next.map_or_else(
             || "it has done its work".to_owned(),
@@ -173,15 +176,15 @@ fn note_end(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaV
     }
 }
 
-/// Whether a node that is not ready for these reasons has lost what keeps account of its replicas: what it last said of
-/// them is then the past, however fresh its heartbeat.
+/// Returns the reason in `not_ready`, if any, that shows that the node has lost its ledger or workloads
+/// actor. The node's last report on its copies is then stale, however fresh its heartbeat.
 pub(in crate::acm) fn blind(not_ready: &str) -> Option<String> {
     let lost = ["/ledger is given up on", "/workloads is given up on"];
     let of_account = |reason: &&str| lost.iter().any(|end| reason.ends_with(end));
     not_ready.split("; ").find(of_account).map(ToOwned::to_owned)
 }
 
-/// The reason for which a replica is not ready. Its node has none to give while nothing has failed.
+/// Returns the reason why a replica is not ready. Its node reports none unless something has failed.
 fn reason_of(row: &ReplicaView) -> &str {
     if row.message.is_empty() {
         "it has not started yet, or its probes have not passed"
@@ -306,11 +309,11 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
     row
 }
 
-/// An application with its status.
+/// Builds the API view of an application, including its status.
 pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Copies) -> AppView {
     let app = &snapshot.app;
     let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
-    // A replica serves also by the copy that its next one is to replace.
+    // A replica also counts as ready while its old copy, which is about to be replaced, still serves.
     let ready_of = |service: &ServiceName| {
         let serving =
             rows.iter().filter(|row| row.service == *service && row.ready && app.wants(service, row.index));
@@ -409,7 +412,8 @@ fn phase(app: &App, rows: &[ReplicaView], wanted: u32, ready: u32) -> AppPhase {
     }
 }
 
-/// Services that are being changed or drained, and what they wait for.
+/// Returns the condition `Progressing`: the services being rolled out or drained, and the replicas they wait
+/// for.
 fn changing(app: &App, changes: &[(ServiceName, Progress)], rows: &[ReplicaView]) -> Option<Condition> {
     let stalled = |service: &ServiceName| {
         rows.iter()

@@ -1,4 +1,4 @@
-//! Roles, and who may do what.
+//! API roles and the authorisation of requests.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -19,15 +19,15 @@ use super::server::Shared;
 use super::tokens::Bearer;
 use crate::acm::fleet::ApiError;
 
-/// What a token may do. Each role may do everything the one before it may.
+/// The role of an API token. Each role includes the rights of the previous one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ApiRole {
-    /// Reads everything but manifests, logs too; no tokens can be read by anybody.
+    /// Reads everything except manifests, including logs. No role can read tokens.
     Viewer,
     /// Also reads manifests, applies and deletes applications, removes nodes that are gone, and releases brakes.
     Operator,
-    /// Also makes join tokens and faults.
+    /// Also creates join tokens and injects faults.
     Admin,
 }
 
@@ -35,7 +35,7 @@ impl ApiRole {
     /// All roles, weakest first.
     pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Admin];
 
-    /// The word for it.
+    /// Returns the name of the role.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -61,11 +61,11 @@ impl FromStr for ApiRole {
     }
 }
 
-/// The weakest role that may do this. What is not named here needs an admin.
+/// Returns the weakest role that may make this request. Any route not listed here needs an admin.
 #[must_use]
 pub fn needed_role(method: &Method, path: &str) -> ApiRole {
     if path == "/api/v1/manifests" || path.starts_with("/api/v1/history/") {
-        // Values of variables may be passwords.
+        // Manifests contain environment variables, which may be passwords.
         ApiRole::Operator
     } else if matches!(*method, Method::GET | Method::HEAD) {
         ApiRole::Viewer
@@ -81,17 +81,17 @@ pub fn needed_role(method: &Method, path: &str) -> ApiRole {
     }
 }
 
-/// Where a request comes from; set once for each connection.
+/// The source address of a request; set once for each connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Peer(pub(super) IpAddr);
 
-/// Lets a request through whose token may do what it asks, within the longest time for a request.
+/// Middleware that checks the request's token and role, and enforces the request timeout.
 pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
     let route = format!("{} {}", request.method(), cut(request.uri().path()));
     match admit(&shared, &request, &route) {
         Ok(bearer) => tracing::debug!(%route, name = bearer.name, role = %bearer.role, "request"),
         Err(error) => {
-            // Strangers keep no connection.
+            // Close the connection of a refused client.
             let mut response = error.into_response();
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             return response;

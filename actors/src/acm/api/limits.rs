@@ -1,31 +1,32 @@
-//! How much a stranger may take of the API.
+//! Resource limits that protect the API server from untrusted clients.
 
 use std::time::Duration;
 
 /// Limits of the API server. Memory is at most about `connections_max × (buffer_bytes + body_bytes_max)`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Longest TLS handshake. 10 s: a slow radio link needs three round trips of seconds.
+    /// Timeout of the TLS handshake. 10 s, because it takes three round trips, which last seconds on a slow
+    /// radio link.
     pub handshake: Duration,
     /// Longest wait for the next request's headers, also on an idle connection. 15 s.
     pub headers: Duration,
     /// Longest wait for a body. 15 s.
     pub body: Duration,
-    /// Longest request, above the deadlines the fleet sets itself. 30 s.
+    /// Timeout of a request; longer than the fleet's own deadlines. 30 s.
     pub request: Duration,
-    /// Longest life of a connection, which bounds slow readers. 5 min.
+    /// Maximum lifetime of a connection, which bounds slow readers. 5 min.
     pub connection: Duration,
-    /// How long requests under way may take at the end. 5 s.
+    /// Time for requests in flight to finish at shutdown. 5 s.
     pub grace: Duration,
-    /// Most bytes of a body. 1 MiB.
+    /// Maximum size of a body. 1 MiB.
     pub body_bytes_max: usize,
-    /// Most headers of a request. 64.
+    /// Maximum number of headers in a request. 64.
     pub headers_max: usize,
-    /// Most bytes buffered of a connection, and thus of all headers. 32 KiB.
+    /// Maximum size of a connection's buffer, and thus of all headers together. 32 KiB.
     pub buffer_bytes: usize,
-    /// Most connections. 256.
+    /// Maximum number of connections. 256.
     pub connections_max: usize,
-    /// Most connections of one address, so that one peer cannot take all. 64.
+    /// Maximum number of connections from one address, so that one peer cannot use them all. 64.
     pub connections_per_peer_max: usize,
 }
 

@@ -1,19 +1,21 @@
 //! The HTTP API: JSON over HTTP/1.1 over TLS, for people and programs.
 //!
-//! Everything asks for a bearer token with a role, unknown paths too: who has no token learns nothing. What a request
-//! needs is in [`needed_role`]; anything not named there needs an admin, so that a route added in haste is closed.
-//! Handshakes, headers, bodies, requests and connections all have limits ([`Limits`]), each connection is a task of
-//! its own, and nothing a stranger sends is answered by more than a refusal that is counted ([`Refusals`]).
+//! Every request needs a bearer token with a role, even for an unknown path, so a client without a token
+//! learns nothing. [`needed_role`] lists the role for each route; any other route needs an admin, so a new
+//! route is closed by default.
+//!
+//! Handshakes, headers, bodies, requests and connections all have limits ([`Limits`]), and each connection
+//! runs in its own task. An unauthenticated client gets only a refusal, which is counted ([`Refusals`]).
 //!
 //! | file | concept |
 //! |---|---|
 //! | `server` | connections: TLS, limits, graceful stop |
-//! | `peers` | how many connections each address holds |
-//! | `routes` | paths, and what each asks of the [`Fleet`](crate::acm::fleet::Fleet) |
-//! | `guard` | roles, and who may do what |
-//! | `tokens` | API tokens, of which the hub knows hashes only |
-//! | `refusals` | counts of refusals, and one report of each a minute |
-//! | `reply` | answers that are errors, with stable codes |
+//! | `peers` | connection counts per address |
+//! | `routes` | routes and their calls to the [`Fleet`](crate::acm::fleet::Fleet) |
+//! | `guard` | roles and authorisation |
+//! | `tokens` | API tokens, of which the hub stores only hashes |
+//! | `refusals` | refusal counters and rate-limited reports |
+//! | `reply` | error responses with stable codes |
 
 mod guard;
 mod limits;

@@ -1,4 +1,4 @@
-//! How many connections there are, in all and of each address.
+//! Counts open API connections, in total and per address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ pub(super) struct Peers {
     open: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// One connection's place; dropping it gives the place back.
+/// A permit for one connection; dropping it releases the permit.
 #[derive(Debug)]
 pub(super) struct Place {
     peers: Arc<Peers>,
@@ -18,7 +18,8 @@ pub(super) struct Place {
 }
 
 impl Peers {
-    /// A place for one more connection of `peer`, unless there are too many of it or in all.
+    /// Returns a permit for another connection from `peer`, or `None` if its limit or the total limit is
+    /// reached.
     pub(super) fn take(self: &Arc<Self>, peer: IpAddr, of_peer_max: usize, max: usize) -> Option<Place> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let of_peer = open.get(&peer).copied().unwrap_or(0);

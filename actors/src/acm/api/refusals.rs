@@ -1,6 +1,6 @@
-//! Refusals: each is counted, and of each reason and address one a minute is reported.
+//! Counts refused requests, and reports at most one per minute for each reason and address.
 //!
-//! Whoever knocks a thousand times a second must not write a thousand lines of log, nor push out the events of others.
+//! A client that is refused a thousand times a second must not flood the log or push out other events.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,26 +12,26 @@ use tokio::sync::mpsc;
 
 use super::guard::ApiRole;
 
-/// Most reports that wait to be taken; more are dropped, and counted with the next.
+/// Capacity of the report queue. Further reports are dropped, and their count is added to the next report.
 pub const REFUSED_QUEUE_MAX: usize = 256;
-/// How often the same refusal is reported.
+/// Minimum interval between reports of the same refusal.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
-/// Most pairs of address and reason remembered. Beyond it, refusals are counted and not reported.
+/// Maximum number of tracked pairs of address and reason. Further refusals are counted but not reported.
 const REMEMBERED_MAX: usize = 4_096;
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $word:literal,)+) => {
-        /// Why somebody was refused.
+        /// The reason why a request or connection was refused.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum RefusalReason {
             $($(#[$doc])* $name,)+
         }
 
         impl RefusalReason {
-            /// All of them.
+            /// All reasons.
             pub const ALL: &'static [Self] = &[$(Self::$name),+];
 
-            /// Stable word, for metrics and logs.
+            /// Returns a stable name for metrics and logs.
             #[must_use]
             pub fn word(self) -> &'static str {
                 match self {
@@ -45,7 +45,7 @@ macro_rules! reasons {
 reasons! {
     /// No token.
     NoToken = "no-token",
-    /// A token that this hub did not give out.
+    /// A token that this hub did not issue.
     BadToken = "bad-token",
     /// A token whose role may not do this.
     WrongRole = "wrong-role",
@@ -53,11 +53,11 @@ reasons! {
     BodyTooLarge = "body-too-large",
     /// A body that did not arrive in time.
     BodyTooSlow = "body-too-slow",
-    /// Bytes that are no TLS handshake of ours.
+    /// An invalid or unsupported TLS handshake.
     Handshake = "handshake",
     /// A handshake that was not finished in time.
     HandshakeTooSlow = "handshake-too-slow",
-    /// Bytes that are no HTTP.
+    /// Invalid HTTP.
     BadHttp = "bad-http",
     /// Too many connections.
     TooManyConnections = "too-many-connections",
@@ -66,17 +66,17 @@ reasons! {
 /// A report of a refusal, for the log and for an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
-    /// Who was refused.
+    /// Address of the refused client.
     pub peer: IpAddr,
-    /// Why.
+    /// Reason for the refusal.
     pub reason: RefusalReason,
-    /// Role of the token, where there was a good one.
+    /// Role of the token, if the token was valid.
     pub role: Option<ApiRole>,
-    /// Name of the token, where there was a good one.
+    /// Name of the token, if the token was valid.
     pub name: Option<String>,
-    /// Method and path, where there was a request; otherwise what the library said.
+    /// Method and path of the request, or the library's error message if there was no request.
     pub route: String,
-    /// How often the same was refused since the last report of it, and not reported.
+    /// Number of identical refusals that went unreported since the last report.
     pub unreported: u64,
 }
 
@@ -96,7 +96,7 @@ struct Reported {
 }
 
 impl Refusals {
-    /// Counts at zero, and the queue to read reports from: at most [`REFUSED_QUEUE_MAX`] of them.
+    /// Returns zeroed counters and the receiver of reports, which holds at most [`REFUSED_QUEUE_MAX`].
     #[must_use]
     pub fn new() -> (Self, mpsc::Receiver<Refused>) {
         let (queue, reports) = mpsc::channel(REFUSED_QUEUE_MAX);
@@ -104,7 +104,7 @@ impl Refusals {
         (Self { counts, reported: Mutex::default(), queue }, reports)
     }
 
-    /// How often each reason has been given, for metrics.
+    /// Returns the number of refusals for each reason, for metrics.
     #[must_use]
     pub fn counts(&self) -> Vec<(RefusalReason, u64)> {
         let loaded = self.counts.iter().map(|count| count.load(Ordering::Relaxed));
@@ -141,8 +141,9 @@ impl Refusals {
         reported.insert(key, Reported { first, at: now, since });
     }
 
-    /// Refusals that were counted and not reported yet: each as it was first reported, and how often since. For an
-    /// event whose count grows while its text stays. They are taken: the next call tells of later ones.
+    /// Takes the refusals that were counted but not yet reported, each as its first report with the number of
+    /// repeats. This lets an event keep its text while its count grows. The next call returns only later
+    /// repeats.
     #[must_use]
     pub fn take_repeats(&self) -> Vec<Refused> {
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! Answers that are errors: a status, a stable code, what happened, to which object, what to do next.
+//! Error responses: an HTTP status, a stable code, a message, the affected object and a suggested next step.
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};

@@ -1,4 +1,4 @@
-//! What requests carry beside a manifest, and the answer about versions. The command line uses the same types.
+//! Request and response types of the API, other than manifests. The command line uses the same types.
 
 use codeco_protocol::ids::{NodeName, Role};
 use serde::{Deserialize, Serialize};
@@ -7,79 +7,80 @@ use super::guard::ApiRole;
 
 /// Header with the name of the applied file, for messages.
 pub const FILE_NAME_HEADER: &str = "x-codeco-file-name";
-/// Header of answers with the name of the member that gave them.
+/// Response header with the name of the member that answered.
 pub const MEMBER_HEADER: &str = "x-codeco-member";
-/// Shortest life of a join token.
+/// Minimum lifetime of a join token.
 pub const TTL_SECONDS_MIN: u64 = 10;
-/// Longest life of a join token: 30 days.
+/// Maximum lifetime of a join token: 30 days.
 pub const TTL_SECONDS_MAX: u64 = 30 * 24 * 3600;
-/// Most panics asked for at once.
+/// Maximum number of panics in one request.
 pub const TIMES_MAX: u32 = 1_000;
 
-/// Moves of a plan for a cluster when nobody says how many.
+/// Default limit on the moves of a rebalancing plan.
 pub const MOVES_DEFAULT: u32 = 20;
-/// Most moves of a plan.
+/// Highest allowed limit on the moves of a rebalancing plan.
 pub const MOVES_MAX: u32 = 1_000;
 
-/// Asks for a join token.
+/// Request for a join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TokenRequest {
-    /// What its bearer becomes.
+    /// Role of the members that join with the token.
     pub scope: Role,
-    /// How long it can be used.
+    /// Lifetime of the token in seconds.
     pub ttl_seconds: u64,
-    /// Whether its first bearer founds the electorate of its cluster.
+    /// If true, the first member that joins with the token founds the electorate of its cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub founds: bool,
-    /// How many members it makes: absent is one.
+    /// Number of members that may join with the token. Defaults to one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members: Option<u32>,
 }
 
-/// Asks for an API token.
+/// Request for an API token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ApiTokenRequest {
-    /// Whose it is to be; taken once.
+    /// Name of the token; must be unique.
     pub name: String,
-    /// What it may do.
+    /// Role of the token.
     pub role: ApiRole,
 }
 
-/// A new API token. The hub keeps a hash only: this is the one time its text is told.
+/// A new API token. The hub stores only a hash, so the token is shown only this once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NewApiToken {
-    /// Whose it is.
+    /// Name of the token.
     pub name: String,
-    /// What it may do.
+    /// Role of the token.
     pub role: ApiRole,
     /// The bearer token.
     pub token: String,
 }
 
-/// Asks an actor to panic.
+/// Request to make an actor panic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PanicRequest {
-    /// Member in whose process it lives.
+    /// Member that runs the actor.
     pub member: String,
     /// Name of the actor.
     pub actor: String,
-    /// At how many messages in a row.
+    /// Number of consecutive messages on which the actor panics.
     pub times: u32,
 }
 
-/// How much of a log to read.
+/// Query parameters for reading a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct TailQuery {
-    /// Which container; absent is the first.
+    /// Name of the container. Defaults to the first.
     pub container: Option<String>,
-    /// At most so many bytes from the end.
+    /// Maximum number of bytes from the end of the log.
     pub tail_bytes: Option<u32>,
-    /// Asks for an answer that begins with a line with a mark: the mark of the last answer, or empty for the first.
+    /// Follows the log: the mark from the previous response, or empty for the first request. The response
+    /// then begins with a line that holds the next mark.
     pub after: Option<String>,
 }
 
@@ -87,19 +88,19 @@ pub struct TailQuery {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct RestartRequest {
-    /// One service; absent is all.
+    /// The service to restart. Defaults to all services.
     pub service: Option<codeco_protocol::ids::ServiceName>,
 }
 
-/// How far to look for better places.
+/// Query parameters for rebalancing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct RebalanceQuery {
-    /// Most moves; absent is [`MOVES_DEFAULT`].
+    /// Maximum number of moves. Defaults to [`MOVES_DEFAULT`].
     pub moves: Option<u32>,
 }
 
-/// What saying that a cluster is lost did.
+/// Result of declaring a cluster lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LostView {
@@ -109,36 +110,37 @@ pub struct LostView {
     pub replicas: u64,
 }
 
-/// What releasing the brakes that hold a cluster did.
+/// Result of releasing the brakes of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BrakeView {
     /// The cluster.
     pub cluster: codeco_protocol::ids::ClusterName,
-    /// Replicas that its lead places anew; absent where the brake of its lead was not engaged, or it cannot be asked.
+    /// Number of replicas that the lead places again. Absent if the lead's brake was not engaged or the lead
+    /// is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u64>,
-    /// Whether the home asked lets the cluster count as lost now.
+    /// True if the queried home released its brake, so that the cluster can now count as lost.
     pub home: bool,
 }
 
-/// Better places for what runs in a cluster, by the terms that also place each replica.
+/// A rebalancing plan for a cluster, scored by the same terms as the placement of each replica.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RebalanceView {
     /// The cluster.
     pub cluster: codeco_protocol::ids::ClusterName,
-    /// Replicas that were looked at.
+    /// Number of replicas considered.
     pub replicas: usize,
-    /// In the order in which they can be made.
+    /// The moves, in the order in which they can be made.
     pub moves: Vec<MoveView>,
-    /// What the total is made of.
+    /// The terms that make up the total.
     pub terms: Vec<TermView>,
     /// The total now: the sum of all terms. Lower is better.
     pub before: f64,
     /// The total after all moves.
     pub after: f64,
-    /// Whether the moves have begun.
+    /// True if the moves have begun.
     pub applied: bool,
 }
 
@@ -152,25 +154,25 @@ pub struct MoveView {
     pub app: codeco_protocol::ids::AppName,
     /// Its service.
     pub service: codeco_protocol::ids::ServiceName,
-    /// Which one of them.
+    /// Index of the replica.
     pub index: u32,
-    /// Where it is.
+    /// The node that runs the replica now.
     pub from: NodeName,
-    /// Where it would be.
+    /// The node that it would move to.
     pub to: NodeName,
-    /// By how much the total falls once this move is made after those before it.
+    /// Decrease of the total when this move is made after the previous ones.
     pub gain: f64,
 }
 
-/// A term of what placements are judged by, summed over a cluster.
+/// One term of the placement score, summed over a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TermView {
-    /// Its name, as `codeco explain` has it.
+    /// Name of the term, as in `codeco explain`.
     pub name: String,
-    /// What it adds to the total now.
+    /// Its contribution to the total now.
     pub before: f64,
-    /// What it would add after all moves.
+    /// Its contribution after all moves.
     pub after: f64,
 }
 
@@ -184,7 +186,8 @@ pub struct VersionView {
     pub api: String,
 }
 
-/// Asks for a node to vote alone in its cluster, because the majority of the voters is lost for good.
+/// Request to make one node the only voter of its cluster, after a majority of the voters is permanently
+/// lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ElectorateRequest {
@@ -192,103 +195,103 @@ pub struct ElectorateRequest {
     pub with: NodeName,
 }
 
-/// What is to become of a node's, or a cluster's, work.
+/// The requested maintenance mode of a node or cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum UpkeepWish {
-    /// It takes work again.
+    /// Accepts new work again.
     Open,
-    /// It keeps what it has, and takes nothing new. Nodes only.
+    /// Keeps its copies but accepts no new ones. Nodes only.
     Cordoned,
-    /// It takes nothing new, and what it has moves elsewhere.
+    /// Accepts no new copies, and moves its copies elsewhere.
     Draining,
 }
 
-/// Asks for that.
+/// Request to change the maintenance mode of a node or cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct UpkeepRequest {
-    /// What is wanted.
+    /// The new mode.
     pub upkeep: UpkeepWish,
 }
 
-/// From whom a member is cut off, or between which members packets are lost or late.
+/// The peers whose traffic with the member a network fault affects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum FaultPeers {
-    /// From everybody.
+    /// All peers.
     Everybody,
-    /// From all but those of its own cluster.
+    /// All peers outside the member's own cluster.
     OtherClusters,
-    /// From these: `CLUSTER/NODE`, or hubs.
+    /// The named peers: `CLUSTER/NODE`, or the name of a hub.
     Members(Vec<String>),
 }
 
-/// A fault. Each of the network ends by itself.
+/// A fault to inject. Network faults expire by themselves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum FaultWish {
-    /// Packets are treated badly.
+    /// Drops or delays packets.
     Network {
-        /// Between the member and whom.
+        /// The affected peers.
         from: FaultPeers,
-        /// Nothing comes in.
+        /// Drop all incoming packets.
         #[serde(default)]
         inbound: bool,
-        /// Nothing goes out.
+        /// Drop all outgoing packets.
         #[serde(default)]
         outbound: bool,
-        /// Of a million packets each way, so many are lost.
+        /// Packets lost per million, in each direction.
         #[serde(default)]
         loss_per_million: u32,
-        /// What goes out is late by this, in microseconds.
+        /// Delay of outgoing packets, in microseconds.
         #[serde(default)]
         delay_us: u64,
-        /// And by up to this more.
+        /// Maximum additional random delay, in microseconds.
         #[serde(default)]
         jitter_us: u64,
-        /// For how long.
+        /// Duration of the fault.
         seconds: u32,
     },
-    /// All bad treatment of packets ends.
+    /// Ends all network faults.
     Heal,
-    /// The process stops, and goes on after a while.
+    /// Suspends the process for a while.
     Pause {
-        /// After so many seconds.
+        /// Duration of the pause.
         seconds: u32,
     },
-    /// The process dies.
+    /// Kills the process.
     Kill,
 }
 
-/// Asks for a fault.
+/// Request to inject a fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct FaultRequest {
-    /// Whose: `CLUSTER/NODE`, or a hub.
+    /// The target: `CLUSTER/NODE`, or the name of a hub.
     pub member: String,
-    /// What.
+    /// The fault.
     pub fault: FaultWish,
 }
 
-/// Asks for a node to be removed for good.
+/// Request to remove a node permanently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ForgetRequest {
-    /// Whether the operator says that nothing of it runs any more.
+    /// If true, the operator asserts that none of the node's copies still runs.
     pub force: bool,
 }
 
-/// What came of it.
+/// Result of removing a node or cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Forgotten {
-    /// Who could not be told.
+    /// A warning for each member that could not be notified.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// Asks for a revocation.
+/// Request to revoke a member or a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RevokeRequest {

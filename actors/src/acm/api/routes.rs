@@ -1,4 +1,4 @@
-//! Paths, and what each asks of the fleet.
+//! The API's routes and their handlers, which call the fleet.
 
 use std::sync::Arc;
 
@@ -31,15 +31,15 @@ use super::server::Shared;
 use super::tokens::ApiTokensError;
 use crate::acm::fleet::{ApiError, Applied, Filter, LogQuery, NewToken, ReplicaName};
 
-/// Bytes of a log when nobody says how many.
+/// Default number of log bytes in a response.
 const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
-/// Most bytes of a log in one answer.
+/// Maximum number of log bytes in a response.
 const TAIL_BYTES_MAX: u32 = 4 << 20;
-/// Most applications of one request: each takes a round of bids, and a request has a deadline.
+/// Maximum number of applications in one request: each needs a round of bids, and a request has a deadline.
 const APPS_PER_REQUEST_MAX: usize = 64;
-/// Longest command for a replica: it must fit one question to its node.
+/// Maximum size of a command for a replica: it must fit into one request to its node.
 const COMMAND_BYTES_MAX: usize = 12 << 10;
-/// Most characters of a file's name that are repeated in messages.
+/// Maximum number of characters of a file name that messages repeat.
 const FILE_NAME_MAX: usize = 200;
 
 type Ask = Result<Query<Filter>, axum::extract::rejection::QueryRejection>;
@@ -125,7 +125,7 @@ async fn apply(State(shared): State<Arc<Shared>>, request: Request) -> Reply<Vec
     Ok(Json(shared.fleet.apply(apps).await?))
 }
 
-/// Reads like `apply`, and changes nothing.
+/// Parses the request like `apply`, but changes nothing.
 async fn plan(State(shared): State<Arc<Shared>>, request: Request) -> Reply<Vec<PlanView>> {
     let apps = read_manifests(&shared, request).await?;
     Ok(Json(shared.fleet.plan(apps).await?))
@@ -197,7 +197,7 @@ async fn brake_release(State(shared): State<Arc<Shared>>, path: Named<ClusterNam
     Ok(Json(shared.fleet.release_brake(cluster).await?))
 }
 
-/// Better places, without changing anything.
+/// Returns a rebalancing plan without applying it.
 async fn rebalance_plan(
     State(shared): State<Arc<Shared>>,
     path: Named<ClusterName>,
@@ -206,7 +206,7 @@ async fn rebalance_plan(
     look_for_better_places(&shared, path, query, false).await
 }
 
-/// Better places, and the way there is begun.
+/// Returns a rebalancing plan and starts its moves.
 async fn rebalance(
     State(shared): State<Arc<Shared>>,
     path: Named<ClusterName>,
@@ -242,14 +242,14 @@ async fn electorate(
     Ok(Json(serde_json::json!({})))
 }
 
-/// The applications of the body. Its errors name the file that the sender says it is.
+/// Parses the applications in the body. Errors name the file given in the request's header.
 async fn read_manifests(shared: &Arc<Shared>, request: Request) -> Result<Vec<CodecoApp>, ApiError> {
     let name = request.headers().get(FILE_NAME_HEADER).map_or_else(
         || "-".to_owned(),
         |name| String::from_utf8_lossy(name.as_bytes()).chars().take(FILE_NAME_MAX).collect(),
     );
     let body = read_body(shared, request).await?;
-    // Reading a large manifest takes long enough to keep others waiting.
+    // Parsing a large manifest is slow enough to block other tasks.
     let read = tokio::task::spawn_blocking(move || {
         let text = text::decode(&body).map_err(|e| ApiError::invalid(format!("{name}: {e}")).about(&name))?;
         let apps = load_manifests(&name, &text).map_err(|errors| ApiError::manifest(&name, errors))?;
@@ -367,11 +367,11 @@ async fn token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<New
     Ok(Json(shared.fleet.create_token(wish.scope, wish.ttl_seconds, invitation).await?))
 }
 
-/// The tokens are the API's own: the fleet is not asked.
+/// Creates an API token. The API server manages these itself, without the fleet.
 async fn api_token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<NewApiToken> {
     let ApiTokenRequest { name, role } = read_json(&shared, request).await?;
     let (tokens, wanted) = (shared.tokens.clone(), name.clone());
-    // It is written to disk before it is told.
+    // Blocks, because the token is written to disk before it is returned.
     let made = tokio::task::spawn_blocking(move || tokens.create(&wanted, role)).await;
     let internal = |e: String| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, e).next("no token was made")
@@ -437,7 +437,8 @@ async fn read_json<T: DeserializeOwned>(shared: &Shared, request: Request) -> Re
     serde_json::from_slice(&body).map_err(|e| ApiError::invalid(format!("the body is wrong: {e}")))
 }
 
-/// The whole body, unless it is too large or too slow. A length announced is believed before a byte is read.
+/// Reads the whole body, unless it is too large or too slow. An excessive `Content-Length` is refused before
+/// any byte is read.
 async fn read_body(shared: &Shared, request: Request) -> Result<Bytes, ApiError> {
     let max = shared.limits.body_bytes_max;
     let peer = peer_of(&request);

@@ -1,4 +1,5 @@
-//! Connections: TLS, limits, graceful stop. Each is a task of its own, so none waits for another.
+//! API connections: TLS, limits, graceful shutdown. Each connection runs in its own task, so none blocks
+//! another.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -26,10 +27,12 @@ use super::routes::router;
 use super::tokens::ApiTokens;
 use crate::acm::fleet::Fleet;
 
-/// Pause after a failed accept: it fails mostly for want of file descriptors, which others must first give back.
+/// Pause after a failed accept. The usual cause is a lack of file descriptors, which take time to be
+/// released.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// TLS for the API: the hub's own certificate, TLS 1.3, HTTP/1.1, nobody asked for a certificate.
+/// Returns the API's TLS configuration: the member's own certificate, TLS 1.3, HTTP/1.1, no client
+/// certificates.
 ///
 /// # Errors
 /// If the provider cannot do TLS 1.3, which is a bug.
@@ -44,13 +47,13 @@ pub fn tls_config(slot: Arc<CredentialsSlot>) -> Result<Arc<ServerConfig>, rustl
     Ok(Arc::new(config))
 }
 
-/// What every request needs.
+/// State shared by all request handlers.
 pub(super) struct Shared {
     pub(super) fleet: Arc<dyn Fleet>,
     pub(super) tokens: Arc<ApiTokens>,
     pub(super) refusals: Arc<Refusals>,
     pub(super) limits: Limits,
-    /// Who answers.
+    /// Name of the member that answers.
     pub(super) member: String,
 }
 
@@ -61,8 +64,8 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// A server over `fleet` that admits the bearers of `tokens` and tells `refusals` whom it did not. Answers name
-    /// `member` as who gave them.
+    /// Creates a server for `fleet` that admits the bearers of `tokens` and records refused clients in
+    /// `refusals`. Responses name `member` as their sender.
     #[must_use]
     pub fn new(
         tls: Arc<ServerConfig>,
@@ -76,8 +79,8 @@ impl ApiServer {
         Self { tls: TlsAcceptor::from(tls), shared }
     }
 
-    /// Answers until `shutdown` is ready, then lets requests under way end for [`Limits::grace`]. Boxed at both ends, so
-    /// that the server is compiled here only.
+    /// Serves until `shutdown` completes, then gives requests in flight [`Limits::grace`] to finish. Both
+    /// futures are boxed so that the server is compiled only in this crate.
     pub fn serve(self, listener: TcpListener, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         Box::pin(self.serve_until(listener, shutdown))
     }
@@ -106,11 +109,11 @@ impl ApiServer {
         drop(listener);
         stop.send_replace(true);
         let ended = async { while connections.join_next().await.is_some() {} };
-        // Whoever is not ready then is cut off when the set is dropped.
+        // Connections that are still open after the grace period are aborted when the set is dropped.
         let _ = timeout(self.shared.limits.grace, ended).await;
     }
 
-    /// A place for an accepted connection; without one it is closed at once.
+    /// Acquires a permit for an accepted connection. Without a permit the connection is closed at once.
     async fn place(
         &self,
         accepted: io::Result<(TcpStream, SocketAddr)>,

@@ -1,7 +1,7 @@
 //! API tokens: `codeco-api.<role>.<32 random bytes>`. The hub keeps only their hashes.
 //!
-//! A token has 256 bits of randomness, so a plain SHA-256 is enough: nothing can be guessed from it. The role in its
-//! text is for people; the role that counts is in the hub's file.
+//! A token has 256 random bits, so a plain SHA-256 hash is enough to prevent guessing. The role in the
+//! token's text is only a hint for users; the role in the hub's file is the one that is enforced.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, RwLock};
@@ -17,31 +17,32 @@ use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
 use super::guard::ApiRole;
 
-/// Most tokens of one hub.
+/// Maximum number of tokens of one hub.
 pub const TOKENS_MAX: usize = 256;
-/// Most hubs whose tokens a node knows.
+/// Maximum number of hubs whose tokens a node stores.
 const HUBS_MAX: usize = 16;
-/// Form of the file. A newer form is refused, so that an older program never drops what it does not know.
+/// Version of the file format. A newer version is refused, so that an older program never drops unknown
+/// fields.
 const FORMAT: u32 = 1;
 /// Largest file read, in bytes: far more than [`TOKENS_MAX`] tokens take.
 const FILE_LEN_MAX: u64 = 4 << 20;
-/// Longest name of a token.
+/// Maximum length of a token's name.
 const NAME_LEN_MAX: usize = 63;
-/// Longest text that is looked up; every token is shorter.
+/// Maximum length of a presented token; every real token is shorter.
 const TEXT_LEN_MAX: usize = 128;
 
-/// Why a token could not be made or the file not be read. No token was given out.
+/// Failure to create a token or to read the token file. No token was issued.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiTokensError {
-    /// The file.
+    /// The file could not be read or written.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The file is something else.
+    /// The file is not a valid token file.
     #[error("{path} is not a file of API tokens of format {FORMAT}: {detail}", path = path.display())]
     NotTokens {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the problem.
         detail: String,
     },
     /// A token of this name exists.
@@ -62,26 +63,26 @@ pub enum ApiTokensError {
         /// The name, cut to 80 characters.
         name: String,
     },
-    /// This member gives out none.
+    /// This member does not issue tokens.
     #[error("API tokens are made and revoked at hubs; a node only admits those that it has heard of")]
     NotHere,
-    /// There are too many.
+    /// The limit on the number of tokens is reached.
     #[error("there are {TOKENS_MAX} API tokens already: revoke one")]
     TooMany,
     /// The system has no randomness.
     #[error("cannot make an API token: {detail}")]
     Random {
-        /// What the system said.
+        /// The system's error message.
         detail: String,
     },
 }
 
-/// Whose a token is.
+/// The name and role of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bearer {
-    /// Name it was given.
+    /// Name of the token.
     pub name: String,
-    /// What it may do.
+    /// Role of the token.
     pub role: ApiRole,
 }
 
@@ -92,7 +93,7 @@ struct Entry {
     role: ApiRole,
     /// Hash of the whole text, base64url.
     sha256: String,
-    /// The hub that gave it out, at a member that gives out none.
+    /// The hub that issued the token. Set only on members that issue none themselves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hub: Option<MemberId>,
     #[serde(skip)]
@@ -110,7 +111,7 @@ struct Content {
 #[derive(Debug)]
 pub struct ApiTokens {
     path: PathBuf,
-    /// Whether tokens are given out here, and not heard of from hubs.
+    /// True if this member issues tokens; false if it receives their hashes from hubs.
     own: bool,
     entries: RwLock<Vec<Entry>>,
     /// Held while the file is written, so that checks never wait for the disk.
@@ -118,10 +119,10 @@ pub struct ApiTokens {
 }
 
 impl ApiTokens {
-    /// Reads the file at `path`; there need be none yet.
+    /// Reads the file at `path`. A missing file counts as empty.
     ///
     /// # Errors
-    /// [`ApiTokensError::File`] also if others may read it, [`ApiTokensError::NotTokens`].
+    /// [`ApiTokensError::File`], also if other users may read the file; [`ApiTokensError::NotTokens`].
     pub fn open(path: &Path) -> Result<Self, ApiTokensError> {
         let entries = match read_private(path, FILE_LEN_MAX) {
             Ok(content) => parse(&content)
@@ -132,8 +133,8 @@ impl ApiTokens {
         Ok(Self { path: path.to_owned(), own: true, entries: RwLock::new(entries), writing: Mutex::new(()) })
     }
 
-    /// Reads the file of a member that gives out no tokens, and admits those that hubs have given out: it must know
-    /// them when no hub can be reached.
+    /// Reads the file of a member that issues no tokens but admits those of hubs. The member stores their
+    /// hashes so that they work while no hub is reachable.
     ///
     /// # Errors
     /// As [`ApiTokens::open`].
@@ -141,7 +142,7 @@ impl ApiTokens {
         Ok(Self { own: false, ..Self::open(path)? })
     }
 
-    /// What others are to know of the tokens given out here.
+    /// Returns the facts to publish about the tokens issued here.
     #[must_use]
     pub fn facts(&self) -> Vec<ApiTokenFact> {
         let fact = |entry: Entry| ApiTokenFact {
@@ -152,11 +153,11 @@ impl ApiTokens {
         self.entries().into_iter().filter(|entry| entry.hub.is_none()).map(fact).collect()
     }
 
-    /// Takes what a hub says of its tokens: all of them, so those it leaves out stop to work. Kept on disk. What cannot
-    /// be a token is left out.
+    /// Replaces the stored tokens of `hub` with `facts` and persists them. Tokens missing from the list stop
+    /// working; invalid entries are skipped.
     ///
     /// # Errors
-    /// [`ApiTokensError::File`], and then all is as before.
+    /// [`ApiTokensError::File`]; nothing has changed then.
     pub fn heard(&self, hub: MemberId, facts: &[ApiTokenFact]) -> Result<(), ApiTokensError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.entries();
@@ -181,7 +182,7 @@ impl ApiTokens {
         self.save(entries)
     }
 
-    /// A new token, whose text is told this once. It is on disk when this returns.
+    /// Creates and persists a token, and returns its text. The text cannot be retrieved again.
     ///
     /// # Errors
     /// [`ApiTokensError`]; no token was made.
@@ -189,7 +190,7 @@ impl ApiTokens {
         self.add(name, role, false)
     }
 
-    /// Like [`ApiTokens::create`], but a token of this name stops to work.
+    /// Like [`ApiTokens::create`], but replaces an existing token of this name.
     ///
     /// # Errors
     /// [`ApiTokensError`]; no token was made, and the old one still works.
@@ -197,7 +198,7 @@ impl ApiTokens {
         self.add(name, role, true)
     }
 
-    /// Ends a token.
+    /// Revokes a token.
     ///
     /// # Errors
     /// [`ApiTokensError::Unknown`]; [`ApiTokensError::File`], and then the token still works.
@@ -212,13 +213,13 @@ impl ApiTokens {
         self.save(entries)
     }
 
-    /// Names and roles.
+    /// Lists the names and roles of all tokens.
     #[must_use]
     pub fn list(&self) -> Vec<Bearer> {
         self.entries().into_iter().map(|entry| Bearer { name: entry.name, role: entry.role }).collect()
     }
 
-    /// Whose token `text` is. Takes the same time whichever token it is, or none.
+    /// Returns the bearer of the token `text`. Takes constant time, whichever token matches or if none does.
     #[must_use]
     pub fn check(&self, text: &str) -> Option<Bearer> {
         if text.len() > TEXT_LEN_MAX {
@@ -272,7 +273,8 @@ impl ApiTokens {
         self.entries.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// First on disk, then in force: after a crash no token works that its bearer was told does not.
+    /// Writes to disk before updating memory, so that a token reported as revoked cannot work again after a
+    /// crash.
     fn save(&self, tokens: Vec<Entry>) -> Result<(), ApiTokensError> {
         let content = Content { format: FORMAT, tokens };
         let text = serde_json::to_vec_pretty(&content)
@@ -291,10 +293,10 @@ fn hash(text: &str) -> [u8; 32] {
     Sha256::digest(text.as_bytes()).into()
 }
 
-/// See [`crate::hostile`]. How many tokens a file of that content holds.
+/// Returns the number of tokens in a file with this content. See [`crate::hostile`].
 ///
 /// # Errors
-/// What is wrong with it.
+/// A description of the parse error.
 #[doc(hidden)]
 pub fn api_tokens(content: &[u8]) -> Result<usize, String> {
     parse(content).map(|tokens| tokens.len())

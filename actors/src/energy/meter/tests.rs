@@ -4,17 +4,17 @@ use proptest::prelude::*;
 use super::super::{Exposition, read_kepler};
 use super::*;
 
-/// Largest value of the played register.
+/// Maximum value of the fake register.
 const LARGEST: u64 = 5_000_000;
 
-/// A node with a Kepler of either generation, which remembers what was really used.
+/// A fake node with a Kepler of either generation. It tracks the true consumption.
 #[derive(Debug, Clone)]
 struct Played {
     before_tenth: bool,
-    /// All that the node and its pods have used, in microjoules.
+    /// Total energy used by the node and its pods, in microjoules.
     node: u64,
     pods: [u64; 2],
-    /// Of that, what was used before Kepler's last start.
+    /// The part of the totals that was used before Kepler's last start.
     forgotten: (u64, [u64; 2]),
 }
 
@@ -32,7 +32,7 @@ impl Played {
         self.forgotten = (self.node, self.pods);
     }
 
-    /// As Kepler writes it: joules as Go prints floats.
+    /// Renders the metrics as Kepler does: joules in Go's float format.
     fn text(&self) -> String {
         #[allow(clippy::cast_precision_loss)]
         let joules = |energy: u64| format!("{:e}", energy as f64 / 1e6);
@@ -91,16 +91,16 @@ fn used(meter: &Meter) -> (u64, [u64; 2]) {
     (meter.node().map(|(_, energy)| energy.0).sum(), [of(0), of(1)])
 }
 
-/// What may happen between a node and its agent.
+/// A step of a generated test schedule.
 #[derive(Debug, Clone)]
 enum Step {
     Uses(usize, u64),
     Read,
-    /// An answer that was read long ago comes now.
+    /// An old response arrives late.
     Late(usize),
-    /// Kepler is started again just after it was read.
+    /// Kepler restarts just after a reading.
     Restart,
-    /// The agent is killed, and goes on from what it last wrote down.
+    /// The agent is killed and resumes from its last saved state.
     Kill,
     Save,
 }
@@ -127,7 +127,7 @@ proptest! {
         let mut answers = vec![reading(1, &kepler.text())];
         meter.take(&answers[0]);
         let mut saved = wire::encode(&meter).unwrap();
-        // A register that has gone round between two looks has gone round unseen.
+        // A full wrap of a register between two readings cannot be detected.
         let mut unread = 0;
         for step in steps.into_iter().chain([Step::Read]) {
             match step {
@@ -144,7 +144,8 @@ proptest! {
                     unread = 0;
                     if matches!(step, Step::Restart) {
                         kepler.restart();
-                        // One that has outgrown its last count before it is read again cannot be told from one that went on.
+                        // A restart cannot be detected if the counter passes its old value before the next
+                        // reading.
                         answers.push(reading(answers.len() as u64 + 1, &kepler.text()));
                         meter.take(answers.last().unwrap());
                     }
@@ -154,7 +155,7 @@ proptest! {
                 }
                 Step::Save => saved = wire::encode(&meter).unwrap(),
                 Step::Kill => {
-                    // What it wrote before Kepler's restart knows nothing of that.
+                    // State saved before Kepler's restart does not reflect the restart.
                     if kepler.forgotten.0 == 0 || saved == wire::encode(&meter).unwrap() {
                         meter = wire::decode::<Meter>(&saved).unwrap().resume("boot");
                     }

@@ -1,4 +1,4 @@
-//! Whom to dial, and which way.
+//! Dialling: the targets that the `links` actor connects to, and the route to each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,21 +14,21 @@ use super::super::relays::Try;
 use super::super::routes::{Routes, Way};
 use super::{LinksActor, LinksMessage, LinksState};
 
-/// Connections within the cluster from which on addresses kept from earlier are not dialled.
+/// Once there are this many connections within the cluster, saved addresses are no longer dialled.
 const CONTACTS: usize = 4;
 
-/// Somebody to dial.
+/// An address to dial, with its back-off state.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) expected: Expected,
-    /// Who should be there, as others say; needed to ask a relay.
+    /// The member that hints expect at this address; needed to ask a relay.
     pub(super) said: Option<MemberId>,
-    /// Who answered there last.
+    /// The member that last answered at this address.
     pub(super) who: Option<MemberId>,
     pub(super) backoff: Backoff,
     pub(super) next: BootTime,
     pub(super) dialling: bool,
-    /// Whether it is dialled whatever other connections there are.
+    /// True if the target is dialled regardless of other connections.
     pub(super) kept: bool,
 }
 
@@ -44,7 +44,7 @@ impl LinksActor {
         let Some(target) = state.targets.get_mut(&address) else { return };
         target.dialling = false;
         if let (ConnectError::Refused { reason, .. }, Expected::Hub) = (error, &target.expected) {
-            // The refusal has overtaken the hub's greeting.
+            // The hub's refusal arrived before its greeting.
             self.refused_by(&Role::Hub, *reason);
         }
         if let Some(member) = target.member() {
@@ -58,7 +58,8 @@ impl LinksActor {
         }
     }
 
-    /// Who relays, and for whom, follows from the connections there are; and relayed ones may become direct.
+    /// Updates the relays from the current connections, and tries to upgrade relayed connections to direct
+    /// ones.
     pub(super) fn tend_relays(&self, now: BootTime, state: &mut LinksState) {
         let asked = state.targets.iter().filter(|(address, _)| self.config.relays.contains(address));
         let configured: BTreeSet<MemberId> = asked.filter_map(|(_, target)| target.who).collect();
@@ -77,7 +78,8 @@ impl LinksActor {
         }
     }
 
-    /// Leads, and homes of applications, reach the leads of other clusters.
+    /// Updates the targets in other clusters. Leads and homes of applications connect to the leads of other
+    /// clusters.
     pub(super) fn reach_clusters(&self, now: BootTime, state: &mut LinksState) {
         let cluster = self.commons.own.cluster();
         let of_other = |expected: &Expected| matches!(expected, Expected::NodeOf(of) if Some(of) != cluster);
@@ -106,7 +108,8 @@ impl LinksActor {
             .filter_map(|member| state.addresses.get(member))
             .map(|(identity, address)| (*address, Expected::Id(identity.clone())))
             .collect();
-        // Only these are kept by name; a former lead, or one that has moved, is left to the membership.
+        // Only pinned members stay targets by identity. A former lead, or one that has moved, is left to the
+        // membership core.
         state.targets.retain(|at, target| {
             !matches!(target.expected, Expected::Id(_)) || wanted.get(at) == Some(&target.expected)
         });
@@ -124,7 +127,8 @@ impl LinksActor {
         for (address, target) in targets {
             let connected = target.who.is_some_and(|who| links.contains_key(&who))
                 || matches!(&target.expected, Expected::Id(id) if links.contains_key(&id.id));
-            // Addresses of our cluster that may be outdated are of use until the membership has found its way.
+            // Saved addresses may be outdated, and are needed only until the membership core has enough
+            // contacts.
             let spare = !target.is_kept() && contacts >= CONTACTS;
             let refuses = target.who.is_some_and(|who| routes.refuses(now, who));
             if connected || target.dialling || target.next > now || spare || refuses {
@@ -142,14 +146,14 @@ impl LinksActor {
                     Err(error) => LinksMessage::DialFailed { target, way, error },
                 };
                 if let Some(running) = myself.running().await {
-                    // The process stops: the connection is dropped, and so closed.
+                    // The send fails only if the process is stopping; dropping the connection closes it.
                     let _ = running.send(message);
                 }
             });
         }
     }
 
-    /// What to try next, to reach whoever should be at an address.
+    /// Chooses the next attempt to reach the member expected at `address`.
     fn attempt(
         &self,
         routes: &Routes,
@@ -171,13 +175,13 @@ impl LinksActor {
         Some(Try { way, address, through, expected })
     }
 
-    /// Dials a member for the membership core, and tells it if that fails.
+    /// Dials a member for the membership core, and notifies the core of a failure.
     pub(super) fn dial(&self, now: BootTime, identity: &Identity, state: &LinksState) {
         let member = identity.id;
         if state.routes.refuses(now, member) {
             return self.try_member(member, None);
         }
-        // Somebody may yet say where it is; until then only relays may know.
+        // Without a known address, the member can be reached only through a relay until a hint arrives.
         let address = state.addresses.get(&member).map(|(_, address)| *address);
         let address = address.unwrap_or_else(|| self.commons.transport.relaying().address_of(member));
         let expected = Expected::Id(identity.clone());
@@ -204,7 +208,7 @@ impl LinksActor {
 }
 
 impl Target {
-    /// Hubs, and the lead.
+    /// Returns `true` for targets that are always dialled: hubs, the lead and other pinned targets.
     pub(super) fn is_kept(&self) -> bool {
         self.kept || self.expected == Expected::Hub
     }
@@ -215,7 +219,7 @@ impl Target {
         Self { expected, said: None, who: None, backoff, next: now, dialling: false, kept: false }
     }
 
-    /// Who should be there.
+    /// Returns the member expected at this address.
     pub(super) fn member(&self) -> Option<MemberId> {
         match &self.expected {
             Expected::Id(identity) => Some(identity.id),

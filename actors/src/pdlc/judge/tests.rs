@@ -8,7 +8,7 @@ use crate::pdlc::outlook::INPUTS;
 const STEP_MS: u32 = 1_000;
 const PERIOD: u64 = 12;
 
-/// A load that comes again every twelve steps, as long as the horizon: a model that repeats the lag is perfect.
+/// A load with a period of twelve steps, equal to the horizon, so a model that repeats the lag is perfect.
 fn wave(step: u64) -> u16 {
     if step % PERIOD < 6 { 200 } else { 700 }
 }
@@ -28,7 +28,7 @@ fn model_fact(version: u64, values: Vec<f32>) -> ModelFact {
     }
 }
 
-/// P50 of step h is what was there twelve steps before it; the P95 is hardly above it.
+/// Weights whose P50 for step h is the value twelve steps earlier, with the P95 just above it.
 fn repeating() -> Vec<f32> {
     let mut values = vec![0.0; WEIGHTS];
     for h in 0..HORIZON {
@@ -93,7 +93,7 @@ fn model_is_promoted_after_it_has_won_and_rolled_back_when_the_load_becomes_anot
     let peak = stage.judge.peaks(stage.now()).unwrap()[&MemberId(1)];
     assert!((0.65..0.9).contains(&peak.cpu) && (0.28..0.4).contains(&peak.memory), "{peak:?}");
 
-    // The hub is gone, the model stays.
+    // The model stays active without the hub.
     stage.run(30, None, wave);
     assert_eq!(stage.state(), GateState::Active);
 
@@ -132,7 +132,7 @@ fn model_that_does_not_win_stays_in_shadow_and_a_better_one_takes_its_turn() {
     assert!(stage.judge.fact().reason.contains("does not win"), "{}", stage.judge.fact().reason);
     stage.run(60, Some(&model_fact(2, repeating())), wave);
     assert_eq!((stage.state(), stage.judge.fact().version), (GateState::Active, 2));
-    // A newer one that is worse is judged beside it and changes nothing.
+    // A newer, worse model is evaluated alongside and changes nothing.
     stage.run(80, Some(&model_fact(3, vec![0.0; WEIGHTS])), wave);
     let fact = stage.judge.fact();
     assert_eq!((fact.state, fact.version, fact.trial), (GateState::Active, 2, Some(3)));

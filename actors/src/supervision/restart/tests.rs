@@ -294,7 +294,7 @@ proptest! {
                 prop_assert!(run[run.len() - 1].since(run[0]) > window, "too many restarts within the window");
             }
         }
-        // Once everything settles, everybody runs.
+        // Once all timers have fired, every child runs.
         for _ in 0..1_000 {
             let Some((_, ticket)) = shell.timers.pop() else { break };
             shell.feed(now, Input::RestartDue(ticket), &mut |_| true);

@@ -5,7 +5,7 @@ use super::super::{Backoff, ChildRef, Intensity, RestartOn};
 use super::*;
 use crate::mailbox::Tracked;
 
-/// Longest any test waits for an event that must come; reached only by a test that fails.
+/// Timeout for an expected event; only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 enum Order {
@@ -16,7 +16,7 @@ enum Order {
     Lives(RpcReplyPort<u32>),
 }
 
-/// Obeys orders and writes down when it starts and stops.
+/// A test actor that obeys orders and logs its starts and stops.
 struct Worker {
     name: &'static str,
     lives: u32,
@@ -114,7 +114,7 @@ impl Nursery {
         Supervisor::start(spec, &self.list).await.unwrap()
     }
 
-    /// The next `count` lines of the diary.
+    /// Returns the next `count` lines of the workers' log.
     async fn diary(&mut self, count: usize) -> Vec<String> {
         let mut lines = Vec::new();
         for _ in 0..count {

@@ -10,32 +10,32 @@ use clap::Parser;
 use codeco_solver::check;
 use codeco_workloads::reassignment::{Limits, read_assignment, read_model, solve, write_assignment};
 
-/// Kept for writing the answer, of the time that is given.
+/// Part of the time limit that is reserved for writing the solution.
 const RESERVE: Duration = Duration::from_millis(100);
-/// As asked for with `-name`.
+/// The name that `-name` prints.
 const NAME: &str = "codeco";
 
-/// Looks for a better assignment of processes to machines, until the time is over, and writes the best one; also when it
-/// is interrupted (SIGINT, SIGTERM).
+/// Search for a better assignment of processes to machines until the time limit, and write the best one
+/// found. The best assignment is also written on SIGINT and SIGTERM.
 #[derive(Debug, Parser)]
 #[command(name = "machine-reassignment", after_help = "With -name it prints its name first.")]
 struct Arguments {
-    /// Seconds from the start until the answer is written.
+    /// Time limit in seconds, from start until the solution is written.
     #[arg(short = 't', value_name = "SECONDS", default_value_t = 300.0, value_parser = parse_seconds)]
     time: f64,
-    /// The instance.
+    /// File with the problem instance.
     #[arg(short = 'p', value_name = "MODEL")]
     model: PathBuf,
-    /// Its assignment to start from.
+    /// File with the initial assignment.
     #[arg(short = 'i', value_name = "INITIAL")]
     initial: PathBuf,
-    /// Where the answer goes.
+    /// File to write the solution to.
     #[arg(short = 'o', value_name = "NEW")]
     new: PathBuf,
-    /// Seed of everything random.
+    /// Random seed.
     #[arg(short = 's', value_name = "SEED", default_value_t = 1)]
     seed: u64,
-    /// Searches side by side; as many as the machine has cores if not given.
+    /// Number of parallel searches. Defaults to the number of cores.
     #[arg(long)]
     threads: Option<usize>,
 }
@@ -47,7 +47,7 @@ fn parse_seconds(text: &str) -> Result<f64, String> {
 
 fn main() -> ExitCode {
     let began = Instant::now();
-    // The challenge's own way of asking, which looks like four options.
+    // The challenge requires `-name`, which clap would parse as four short options.
     let is_name = |argument: &String| argument == "-name";
     let all: Vec<String> = std::env::args().collect();
     if all.iter().any(is_name) {
@@ -75,7 +75,7 @@ fn run(arguments: &Arguments, began: Instant) -> Result<(), Box<dyn std::error::
     let before = read_assignment(&arguments.initial, &problem)?;
     let costs = check(&problem, &before, &before)
         .map_err(|broken| format!("{}: {broken}", arguments.initial.display()))?;
-    // Whoever kills it finds an answer, too.
+    // Write the initial assignment first, so that a solution exists even if the process is killed.
     write_assignment(&arguments.new, &before)?;
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let limits = Limits {

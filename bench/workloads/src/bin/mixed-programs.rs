@@ -1,4 +1,4 @@
-//! Writes the small mixed cases as integer programs, for a solver that proves their lowest costs.
+//! Writes the small mixed cases as integer programs, so that a solver can prove their optimal costs.
 
 use std::path::PathBuf;
 
@@ -9,9 +9,9 @@ use codeco_workloads::mixed::{case, program};
 #[derive(Debug, Parser)]
 #[command(name = "mixed-programs")]
 struct Arguments {
-    /// Where they go.
+    /// Output directory.
     folder: PathBuf,
-    /// How many of them.
+    /// Number of cases.
     #[arg(default_value_t = 42)]
     cases: u64,
 }

@@ -1,21 +1,22 @@
-//! What happens to a cluster over some days: the same for everybody who chooses places in it.
+//! Generates a cluster and several days of events. Every placer gets the same ones.
 
 use codeco_protocol::messages::Profile;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Bytes, Micros, MilliCpu, MilliWatts};
 use fastrand::Rng;
 
-/// Minutes of an hour.
+/// Minutes per hour.
 pub(super) const HOUR: u32 = 60;
-/// Hours between two looks at how good a placement is.
+/// Hours between two evaluations of the placement.
 const JUDGED: u32 = 4;
-/// Nodes, in sites of the same size.
+/// Number of nodes, divided into sites of equal size.
 const NODES: usize = 36;
 const SITES: usize = 3;
-/// Applications that come in an hour, and how long they stay on average: together they ask for half of the cluster.
+/// Application arrivals per hour, and their mean lifetime in hours. Together they request half of the
+/// cluster.
 const ARRIVALS: f64 = 4.0;
 const STAY: f64 = 12.0;
-/// Hours between two losses of the same node, and between two cuts of a site, on average.
+/// Mean hours between two failures of the same node, and between two partitions of the same site.
 const NODE_LASTS: f64 = 120.0;
 const SITE_LASTS: f64 = 36.0;
 
@@ -24,12 +25,12 @@ const SITE_LASTS: f64 = 36.0;
 pub(super) struct Machine {
     pub(super) capacity: Resources,
     pub(super) power: (MilliWatts, MilliWatts),
-    /// Price of a core for an hour, in thousandths.
+    /// Price of one core for one hour, in thousandths.
     pub(super) price: u64,
     pub(super) site: usize,
 }
 
-/// Some services, each of which talks to the one before it.
+/// An application: a chain of services, each of which communicates with the previous one.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct App {
     pub(super) services: Vec<Kind>,
@@ -41,41 +42,42 @@ pub(super) struct App {
 pub(super) struct Kind {
     pub(super) replicas: usize,
     pub(super) size: Resources,
-    /// The longest delay to the service before it that users do not notice.
+    /// The longest delay to the previous service that users do not notice.
     pub(super) limit: Micros,
-    /// The hour at which it is used most.
+    /// The hour of peak usage.
     pub(super) peak: u32,
 }
 
-/// Something happens.
+/// An event in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Event {
-    /// A node is back, empty.
+    /// A failed node returns, empty.
     Returns(usize),
-    /// A site can be reached again.
+    /// A site is reachable again.
     Healed(usize),
-    /// A node and all that runs there is lost.
+    /// A node fails, with all its replicas.
     Fails(usize),
-    /// A site goes on, but nobody can place or move anything there.
+    /// A site is cut off. It keeps running, but no replica can be placed or moved there.
     Cut(usize),
-    /// An application is no longer wanted.
+    /// An application is deleted.
     Goes(usize),
-    /// It is wanted.
+    /// An application is created.
     Comes(usize),
-    /// An hour is over.
+    /// An hour has passed.
     Hour,
-    /// It is looked at how good places are: between two hours, or ours would be seen right after it has moved something.
+    /// The placement is evaluated. This happens mid-hour, so that CODECO is not measured right after its
+    /// hourly moves.
     Judged,
 }
 
-/// The cluster, and all that happens to it.
+/// The cluster and all its events.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Days {
     pub(super) machines: Vec<Machine>,
     /// One-way delays between sites.
     delays: Vec<Micros>,
     pub(super) apps: Vec<App>,
-    /// By minute.
+    /// Events, sorted by minute.
     pub(super) events: Vec<(u32, Event)>,
 }
 
@@ -112,7 +114,7 @@ impl Days {
         days
     }
 
-    /// The delay between two nodes, one way.
+    /// Returns the one-way delay between two nodes.
     pub(super) fn delay(&self, one: usize, other: usize) -> Micros {
         if one == other {
             return Micros(0);
@@ -120,7 +122,7 @@ impl Days {
         self.delays[self.machines[one].site * SITES + self.machines[other].site]
     }
 
-    /// At the beginning as many as there are on average, then one after the other.
+    /// Generates applications: the steady-state number at the start, then one arrival at a time.
     fn applications(&mut self, hours: u32, rng: &mut Rng) {
         let mut now = 0.0;
         let mut first = ARRIVALS * STAY;
@@ -137,7 +139,8 @@ impl Days {
         self.events.retain(|(at, _)| *at <= hours * HOUR);
     }
 
-    /// Something is away for so many minutes, again and again.
+    /// Generates repeated outages. `lasts` is the mean uptime in hours, `away` the range of the downtime in
+    /// minutes.
     fn interrupt(&mut self, hours: u32, lasts: f64, away: (u32, u32), rng: &mut Rng, of: [Event; 2]) {
         let mut now = minutes(waits(lasts, rng));
         while now < hours * HOUR {
@@ -148,7 +151,7 @@ impl Days {
     }
 }
 
-/// A time until something happens that may happen at any time.
+/// Draws an exponentially distributed waiting time.
 fn waits(mean: f64, rng: &mut Rng) -> f64 {
     -mean * (1.0 - rng.f64()).ln()
 }
@@ -159,7 +162,7 @@ fn minutes(hours: f64) -> u32 {
 }
 
 fn machine(node: usize, rng: &mut Rng) -> Machine {
-    // Cores, power when idle and at full load in watts, price of a core.
+    // Cores, idle and full-load power in watts, price of a core.
     let (cores, idle, full, price) = [(16, 60, 180, 20), (8, 15, 60, 12), (4, 3, 9, 6)][rng.usize(..3)];
     Machine {
         capacity: Resources::new(MilliCpu(cores * 1_000), Bytes(cores << 31)),

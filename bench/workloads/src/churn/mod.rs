@@ -1,14 +1,14 @@
-//! A cluster over some days: applications come and go, nodes are lost, sites cannot be reached for a while. Whoever
-//! chooses places sees the same days, and is judged by three things.
+//! Churn benchmark: a cluster over several days, in which applications come and go, nodes fail and sites are
+//! temporarily unreachable. Every placer gets the same events and is scored on three metrics.
 //!
-//! - **Regret**: how much higher the objective of `codeco rebalance` is than that of a clairvoyant replay of the same
-//!   days. The replay knows what is wanted, which nodes are lost and which sites will be cut off, and moves whatever it
-//!   likes without cost: no schedule can do better at any moment. It is the lowest that a long search finds, or anybody
-//!   has reached.
-//! - **Misses**: the share of their time in which replicas that are wanted did not serve as they should. This knows
-//!   nothing of the objective: a replica has no node, its node is short of processor, or somebody it talks to is
-//!   farther than users bear.
-//! - **Moves** in an hour. Replicas that are placed again because their node was lost do not count.
+//! - **Regret**: the excess of the `codeco rebalance` objective over that of a clairvoyant replay of the same
+//!   days. The replay knows the desired replicas, the failed nodes and the sites that will be cut off, and
+//!   its moves are free, so no schedule can do better at any moment. Its value is the lowest that a long
+//!   search finds or that any placer has reached.
+//! - **Misses**: the share of time in which desired replicas did not serve properly. This is independent of
+//!   the objective. A replica misses if it has no node, its node is short of CPU, or the delay to one of its
+//!   partners is above the limit.
+//! - **Moves** per hour. Replacing replicas of a failed node does not count.
 
 mod days;
 mod placers;
@@ -22,35 +22,35 @@ use placers::{Codeco, Placer, baselines};
 use play::{Played, count, play};
 use state::State;
 
-/// Most moves of ours in an hour: as `codeco rebalance --apply --moves 8` would make them, once an hour.
+/// CODECO's maximum moves per hour, as if `codeco rebalance --apply --moves 8` ran hourly.
 const MOVES: usize = 8;
-/// How much longer the replay searches than ours does.
+/// Factor by which the replay searches longer than CODECO does.
 const LONGER: u32 = 4;
 
-/// What went wrong with a simulation: a mistake in it.
+/// An error of a simulation, which indicates a bug in it.
 pub type Failed = Box<dyn std::error::Error + Send + Sync>;
 
-/// How well somebody has chosen places.
+/// The scores of one placer.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Outcome {
-    /// Who.
+    /// The placer's name.
     pub name: &'static str,
     /// Mean regret, in per cent.
     pub regret: f64,
     /// Misses, in per cent.
     pub misses: f64,
-    /// Moves in an hour.
+    /// Moves per hour.
     pub moves: f64,
 }
 
-/// How many of [`outcomes`] are ours.
+/// Number of leading [`outcomes`] that are CODECO's.
 pub const OURS: usize = 2;
 
-/// The same hours for everybody: ours first, ours without moves, then all baselines. A search for better places takes
-/// `looks` times a few milliseconds, one of the replay several times as long.
+/// Runs all placers on the same events: CODECO, CODECO without moves, then the baselines. A rebalancing
+/// search takes `search_rounds` times a few milliseconds; a search of the replay takes several times as long.
 ///
 /// # Errors
-/// If somebody's choice cannot be carried out.
+/// Fails if a placer's choice cannot be applied.
 pub fn outcomes(seed: u64, hours: u32, looks: u32) -> Result<Vec<Outcome>, Failed> {
     let days = Days::new(seed, hours);
     let ours: [_; OURS] = [MOVES, 0].map(|moves| Box::new(Codeco { moves, looks }) as Box<dyn Placer>);
@@ -58,12 +58,14 @@ pub fn outcomes(seed: u64, hours: u32, looks: u32) -> Result<Vec<Outcome>, Faile
     let played = all.map(|mut placer| play(&days, placer.as_mut())).collect::<Result<Vec<_>, _>>()?;
     let mut regrets = vec![Vec::new(); played.len()];
     for moment in 0..played[0].seen.len() {
-        // Where somebody has no node for a replica, objectives cannot be compared: that is a miss.
+        // If any placer left a replica without a node, objectives are not comparable. That case counts as a
+        // miss instead.
         let seen: Option<Vec<&Survey>> = played.iter().map(|played| played.seen[moment].as_ref()).collect();
         let Some(seen) = seen else { continue };
         let total = |survey: &&Survey| Ok(lowest(survey, 1, placers::looks(0))?.0);
         let totals = seen.iter().map(total).collect::<Result<Vec<f64>, Failed>>()?;
-        // It sets out from what ours has made, and from the best of the others: neither may be favoured.
+        // The replay starts from both CODECO's placement and the best baseline's, so that neither is
+        // favoured.
         let others = (OURS..seen.len()).min_by(|one, other| totals[*one].total_cmp(&totals[*other]));
         let mut best = totals.iter().copied().fold(f64::INFINITY, f64::min);
         for from in std::iter::once(0).chain(others) {
@@ -87,10 +89,10 @@ mod tests {
     #[test]
     #[ignore = "full tier: .ci/run"]
     fn everybody_sees_the_same_days_and_ours_serves_more_replicas_well() {
-        // Without a search nobody moves anything, and nobody knows better.
+        // Without a search no replica moves, and the replay finds nothing better.
         let all = outcomes(1, 12, 0).unwrap();
         let (ours, others) = all.split_at(OURS);
-        // The first of the others is told who talks to whom, too.
+        // Skip the first baseline, which also knows which services communicate.
         let others = &others[1..];
         let best = |of: fn(&Outcome) -> f64| others.iter().map(of).fold(f64::INFINITY, f64::min);
         for ours in ours {

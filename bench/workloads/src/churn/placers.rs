@@ -1,4 +1,4 @@
-//! Who chooses places: ours as leads do, and the policies of others.
+//! The placers under comparison: CODECO, placing as a lead does, and the policies of other schedulers.
 
 use codeco_placement::advice::Outlook;
 use codeco_placement::delay::Delay;
@@ -15,14 +15,14 @@ use crate::policies::{
     Scorer, Sparrow, TwoChoices,
 };
 
-/// Chooses places in a cluster.
+/// Chooses nodes for replicas in a cluster.
 pub(super) trait Placer {
     fn name(&self) -> &'static str;
 
-    /// The node for a replica, or nothing if none has room.
+    /// Returns the node for a replica, or `None` if no node has room.
     fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed>;
 
-    /// Nodes for the replicas of an application that comes.
+    /// Returns nodes for the replicas of a new application.
     fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, Failed> {
         let mut state = state.clone();
         let place = |replica: &usize| {
@@ -32,17 +32,17 @@ pub(super) trait Placer {
         replicas.iter().map(place).collect()
     }
 
-    /// Better nodes for replicas that run, in the order in which they move; asked for once in an hour.
+    /// Returns better nodes for running replicas, in the order of the moves. Called once per hour.
     fn moves(&mut self, _state: &State<'_>) -> Result<Vec<(usize, usize)>, Failed> {
         Ok(Vec::new())
     }
 }
 
-/// Ours: what a lead does with a replica that comes, and what `codeco rebalance --apply` does.
+/// CODECO: places new replicas as a lead does, and moves them as `codeco rebalance --apply` does.
 pub(super) struct Codeco {
-    /// Most moves in an hour.
+    /// Maximum moves per hour.
     pub(super) moves: usize,
-    /// How long it searches for them.
+    /// Length of the search for moves, in progress checks.
     pub(super) looks: u32,
 }
 
@@ -122,7 +122,7 @@ impl Placer for Codeco {
     }
 }
 
-/// The progress of a search that ends after so many looks.
+/// Returns a progress callback that ends a search after `most` calls.
 pub(super) fn looks(most: u32) -> impl FnMut() -> f64 {
     let mut looks = 0;
     move || {
@@ -131,7 +131,7 @@ pub(super) fn looks(most: u32) -> impl FnMut() -> f64 {
     }
 }
 
-/// What is free on the nodes that can be had, and the replica, as policies know them.
+/// Converts the free resources of available nodes, and the replica, to the types that policies use.
 fn known(state: &State<'_>, replica: &Replica) -> Result<(Cluster, Pod), Failed> {
     let amount = |of: u64| u32::try_from(of).unwrap_or(u32::MAX);
     let pod = |replica: &Replica| {
@@ -154,7 +154,7 @@ fn known(state: &State<'_>, replica: &Replica) -> Result<(Cluster, Pod), Failed>
     Ok((cluster, pod(replica)))
 }
 
-/// A policy that knows nodes by what is free on them.
+/// Adapts a policy, which knows only the free resources of nodes, to a placer.
 struct Known(Box<dyn Policy>);
 
 impl Placer for Known {
@@ -168,8 +168,8 @@ impl Placer for Known {
     }
 }
 
-/// kube-scheduler as somebody sets it up who knows which services talk: each prefers the sites of those it talks to. Its
-/// scores for resources are those that it has by default, and that for affinity counts twice, as it does there
+/// kube-scheduler configured with pod affinity: each service prefers the sites of the services it
+/// communicates with. Resource scores are the defaults, and the affinity score has weight 2, as upstream
 /// (`apis/config/v1/default_plugins.go`, `interpodaffinity/scoring.go`).
 struct Affinity {
     free: KubeScheduler,
@@ -201,11 +201,11 @@ impl Placer for Affinity {
     }
 }
 
-/// All baselines that have something to go by without GPUs. Power models for Peaks go through what nodes draw when idle, and
-/// at full load, nearly in a straight line.
+/// Returns all baselines that are meaningful without GPUs. The power models for Peaks are nearly straight
+/// lines through each node's idle and full-load power.
 pub(super) fn baselines(state: &State<'_>, seed: u64) -> Vec<Box<dyn Placer>> {
     const BEND: f64 = 0.002;
-    /// Of an application, on average: a job for Sparrow.
+    /// Mean replicas per application, used as Sparrow's job size.
     const REPLICAS: usize = 5;
     let model = |machine: &super::days::Machine| {
         let (idle, full) = (machine.power.0.as_f64() / 1_000.0, machine.power.1.as_f64() / 1_000.0);

@@ -1,4 +1,4 @@
-//! Plays the days to somebody who chooses places.
+//! Runs the generated events against one placer.
 
 use codeco_placement::rebalance::Survey;
 
@@ -7,22 +7,22 @@ use super::days::{Days, Event, HOUR};
 use super::placers::Placer;
 use super::state::State;
 
-/// What somebody has made of the days.
+/// The result of running one placer.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Played {
     pub(super) name: &'static str,
-    /// What ran where, every few hours; nothing where a replica had no node.
+    /// The placement at each evaluation; `None` if a replica had no node.
     pub(super) seen: Vec<Option<Survey>>,
-    /// In per cent.
+    /// Misses, in per cent.
     pub(super) misses: f64,
-    /// In an hour.
+    /// Moves per hour.
     pub(super) moves: f64,
 }
 
 pub(super) fn play(days: &Days, placer: &mut dyn Placer) -> Result<Played, Failed> {
     let mut state = State::new(days);
     let (mut seen, mut moves, mut last) = (Vec::new(), 0.0, 0);
-    // Minutes of replicas.
+    // In replica-minutes.
     let (mut wanted, mut missed) = (0.0, 0.0);
     for (now, event) in &days.events {
         let minutes = f64::from(now - last);

@@ -1,4 +1,4 @@
-//! What runs where, and how well.
+//! The placement of replicas in the cluster, and its quality.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,17 +13,17 @@ use codeco_protocol::units::Micros;
 use super::Failed;
 use super::days::{Days, Event};
 
-/// A replica that is wanted.
+/// A desired replica.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Replica {
     pub(super) app: usize,
     pub(super) service: usize,
     index: u32,
-    /// Its node, once it has one.
+    /// The replica's node, once placed.
     pub(super) at: Option<usize>,
 }
 
-/// The cluster at a moment.
+/// The cluster at one point in time.
 #[derive(Debug, Clone)]
 pub(super) struct State<'a> {
     pub(super) days: &'a Days,
@@ -58,7 +58,7 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Whether something can be placed there, or moved away.
+    /// Returns `true` if replicas can be placed on the node or moved off it.
     pub(super) fn is_open(&self, node: usize) -> bool {
         !(self.lost.contains(&node) || self.cut.contains(&self.days.machines[node].site))
     }
@@ -67,7 +67,7 @@ impl<'a> State<'a> {
         &self.days.apps[replica.app].services[replica.service].size
     }
 
-    /// Puts a replica on a node, as somebody has chosen.
+    /// Puts a replica on the node that a placer chose.
     pub(super) fn put(&mut self, replica: usize, node: usize, who: &str) -> Result<(), Failed> {
         if !self.is_open(node) || !self.size(&self.replicas[replica]).fits_in(&self.free()[node]) {
             return Err(format!("{who} overfills node {node}, or cannot reach it").into());
@@ -76,7 +76,7 @@ impl<'a> State<'a> {
         Ok(())
     }
 
-    /// What is free on each node.
+    /// Returns the free resources of each node.
     pub(super) fn free(&self) -> Vec<Resources> {
         let mut free: Vec<Resources> = self.days.machines.iter().map(|m| m.capacity.clone()).collect();
         for replica in &self.replicas {
@@ -87,7 +87,8 @@ impl<'a> State<'a> {
         free
     }
 
-    /// The placed replicas that one talks to, and the longest delay to each that users do not notice.
+    /// Returns the node of each placed partner of a replica, with the longest delay to it that users do not
+    /// notice.
     pub(super) fn partners(&self, of: &Replica) -> impl Iterator<Item = (usize, Micros)> {
         let services = &self.days.apps[of.app].services;
         let of = (of.app, of.service);
@@ -96,13 +97,13 @@ impl<'a> State<'a> {
         others.filter_map(move |other| Some((other.at?, services[other.service.max(of.1)].limit)))
     }
 
-    /// How many replicas do not serve as they should: they have no node, a partner is too far, or their node is too
-    /// slow, because those there use more than it has at this hour.
+    /// Counts replicas that do not serve properly: they have no node, a partner is too far away, or their
+    /// node's CPU is overloaded at this hour.
     pub(super) fn missed(&self, hour: u32) -> usize {
         let mut used = vec![0.0; self.days.machines.len()];
         for replica in &self.replicas {
             let kind = &self.days.apps[replica.app].services[replica.service];
-            // From 40 to 120 % of what it asks for, once a day.
+            // Usage follows a daily cycle between 40 and 120 % of the request.
             let angle = f64::from((24 + hour % 24 - kind.peak) % 24) / 24.0 * std::f64::consts::TAU;
             if let Some(at) = replica.at {
                 used[at] += kind.size.cpu.as_f64() * (0.8 + 0.4 * angle.cos());
@@ -117,21 +118,22 @@ impl<'a> State<'a> {
         self.replicas.iter().filter(is_missed).count()
     }
 
-    /// The same as a lead tells it, and the number of each of its replicas here. What cannot be reached cannot be
-    /// moved.
+    /// Returns the state as a lead would report it, and for each replica in the survey its index in
+    /// `replicas`. Unreachable replicas cannot be moved.
     pub(super) fn survey(&self) -> Result<(Survey, Vec<usize>), Failed> {
         self.survey_of(|node| self.is_open(node))
     }
 
-    /// What an average replica of all that are wanted accounts for.
+    /// Returns the average contribution of one replica, over all desired replicas.
     pub(super) fn usual(&self) -> Result<Usual, Failed> {
         let mut state = self.clone();
-        // Where they are does not matter.
+        // Their placement does not matter.
         state.replicas.iter_mut().for_each(|replica| replica.at = Some(0));
         Ok(Sums::from(&state.foreseen()?).usual())
     }
 
-    /// The same for somebody who knew beforehand which sites would be cut off: only nodes that are lost cannot be had.
+    /// Returns the survey for the clairvoyant replay. It knew which sites would be cut off, so only failed
+    /// nodes are unavailable.
     pub(super) fn foreseen(&self) -> Result<Survey, Failed> {
         Ok(self.survey_of(|node| !self.lost.contains(&node))?.0)
     }
@@ -191,7 +193,7 @@ impl<'a> State<'a> {
     }
 }
 
-/// Nobody asks for it here.
+/// A placeholder: this simulation never reads tokens.
 const TOKEN: Token = Token {
     epoch: Epoch { number: 1, owner: MemberId(1) },
     mandate: MandateId(1),

@@ -1,77 +1,77 @@
-//! Pods that come and go, and what they cost.
+//! Generates pods that come and go, and computes their energy cost under a policy.
 
 use std::f64::consts::TAU;
 
 use super::Fleet;
 use crate::policies::{Place, Pod, Policy};
 
-/// Steps of an hour, and of a day.
+/// Steps per hour and per day.
 const HOUR: u32 = 12;
 const DAY: u32 = 24 * HOUR;
-/// What pods ask for on the average, of all processors.
+/// Mean share of the fleet's CPU that pods request.
 const FILL: f64 = 0.4;
-/// Smallest and largest pod, in units of processor.
+/// Smallest and largest pod, in CPU units.
 const SIZES: (f64, f64) = (50.0, 5000.0);
-/// Mean hours that a job and a service run, and the share of services.
+/// Mean lifetime in hours of a job and of a service, and the share of services among pods.
 const HOURS: (f64, f64) = (2.0, 48.0);
 const SERVICES: f64 = 0.1;
-/// Grams of carbon dioxide for a kilowatt-hour: Germany's mean in the cloud providers' public tables.
+/// Grams of carbon dioxide per kilowatt-hour: Germany's mean in the cloud providers' public tables.
 const CARBON: f64 = 319.0;
-/// How much less of it there is at noon, and more at midnight. The public tables have means only; this is the usual
-/// shape where much of the power is solar.
+/// Relative amplitude of the carbon intensity: lowest at noon, highest at midnight. The public tables have
+/// only means; this is the usual shape in grids with much solar power.
 const SOLAR: f64 = 0.25;
 
-/// A pod with its time.
+/// A pod and its lifetime.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Day {
-    /// The step at which it comes.
+    /// The step at which the pod arrives.
     pub from: u32,
-    /// The step at which it ends.
+    /// The step at which the pod ends.
     pub to: u32,
-    /// What it asks for.
+    /// The pod's requests.
     pub pod: Pod,
-    /// What it uses at most, of what it asks for: up to a fifth more.
+    /// Peak usage as a fraction of the request, up to 1.2.
     pub uses: f64,
 }
 
-/// Pods in the order in which they come, and how long they are watched.
+/// Pods in order of arrival, and the length of the run.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Days {
     /// The pods.
     pub pods: Vec<Day>,
-    /// Steps of five minutes. The first day is not counted: the fleet fills.
+    /// Number of five-minute steps. The first day is a warm-up and is not counted.
     pub steps: u32,
 }
 
-/// What some days have cost, and how well pods were served.
+/// Energy cost and service quality of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Totals {
     /// Energy, in kilowatt-hours.
     pub energy: f64,
     /// Carbon dioxide, in kilograms.
     pub carbon: f64,
-    /// Share of the processor time asked for that had no place.
+    /// Share of the requested CPU time that could not be placed.
     pub unplaced: f64,
-    /// Share of the processor time used that was more than its node has.
+    /// Share of the used CPU time that exceeded the node's capacity.
     pub overloaded: f64,
-    /// Pods that were moved.
+    /// Number of pod moves.
     pub moves: u32,
 }
 
 impl Totals {
-    /// Share of the work that had no place, or was more than its node could do.
+    /// Returns the share of work that was unplaced or exceeded its node's capacity.
     #[must_use]
     pub const fn badly_served(&self) -> f64 {
         self.unplaced + self.overloaded
     }
 }
 
-/// 1 in the afternoon and -1 in the night.
+/// The daily cycle: 1 in the afternoon, -1 at night.
 fn wave(step: u32) -> f64 {
     (TAU * (f64::from(step % DAY) / f64::from(DAY) - 0.375)).sin()
 }
 
-/// Pods for a fleet over some days, after one in which it fills.
+/// Generates pods for a fleet for `days` days, plus one day of warm-up.
 #[must_use]
 pub fn days(fleet: &Fleet, days: u32, seed: u64) -> Days {
     let mut random = fastrand::Rng::with_seed(seed);
@@ -99,10 +99,10 @@ pub fn days(fleet: &Fleet, days: u32, seed: u64) -> Days {
     Days { pods, steps }
 }
 
-/// Gives the pods to a policy, which may move `budget` of them each hour. A pod that finds no room is lost.
+/// Runs a policy on the pods. It may move `budget` pods per hour. A pod that finds no room is dropped.
 ///
 /// # Panics
-/// If the policy chooses a place where there is no room.
+/// Panics if the policy chooses a place without enough room.
 #[must_use]
 pub fn play(fleet: &Fleet, days: &Days, policy: &mut dyn Policy, budget: usize) -> Totals {
     let mut cluster = fleet.cluster();
@@ -142,7 +142,7 @@ pub fn play(fleet: &Fleet, days: &Days, policy: &mut dyn Policy, budget: usize) 
                 assert!(cluster.place(&day.pod, place).is_ok(), "{}: no room at {place:?}", policy.name());
                 running[number].1 = place;
                 totals.moves += u32::from(counts);
-                // For a step it runs in both places.
+                // A moved pod runs on both nodes for one step.
                 loads[old.node.index()] += load(&day);
                 awake[old.node.index()] = true;
             }

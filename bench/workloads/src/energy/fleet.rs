@@ -1,55 +1,56 @@
-//! Nodes, and the power they draw.
+//! Nodes and their power curves.
 
 use crate::policies::{Cluster, Curve, Node};
 
-/// Work for each unit of processor: SPECpower's operations per second. Nodes are compared by what they do, not by
-/// cores.
+/// SPECpower operations per second for one CPU unit. Nodes are compared by throughput, not by cores.
 const OPERATIONS: f64 = 100.0;
-/// The first year whose servers are used: older ones save too easily by being left alone.
+/// The earliest year of servers used. With older ones it is too easy to save energy by leaving them idle.
 const YEAR_MIN: u32 = 2015;
-/// Loads at which SPECpower measures: a hundred per cent, ninety, … and idle.
+/// Number of load levels that SPECpower measures: 100 %, 90 %, … and idle.
 const LOADS: u32 = 11;
 
 /// A server or single-board computer.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Server {
-    /// What it has.
+    /// The node's capacity.
     pub node: Node,
-    /// What it draws.
+    /// The node's power curve.
     pub curve: Curve,
 }
 
-/// A single-board computer of four slow cores with 8 GiB. Nobody has published SPECpower results of one: 2.7 W idle and
-/// 6.4 W at full load are usual for a Raspberry Pi 4, its work is assumed to be that of one core of a server.
+/// A single-board computer with four slow cores and 8 GiB. No SPECpower results are published for one. 2.7 W
+/// idle and 6.4 W at full load are usual for a Raspberry Pi 4; its throughput is assumed to equal one server
+/// core.
 const BOARD: Server = Server {
     node: Node { cpu: 800, memory: 8 * 1024, gpus: 0 },
     curve: Curve { idle: 2.7, full: 6.4, bend: 1.0 },
 };
 
-/// Nodes with their curves, in the same order.
+/// Nodes with their power curves.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Fleet {
     /// The nodes.
     pub servers: Vec<Server>,
-    /// Whether nodes without pods draw what they do when idle, instead of nothing.
+    /// True if nodes without pods draw their idle power instead of nothing.
     pub is_always_on: bool,
 }
 
 impl Fleet {
-    /// The fleet without pods.
+    /// Returns the fleet as an empty cluster.
     #[must_use]
     pub fn cluster(&self) -> Cluster {
         Cluster::new(self.servers.iter().map(|server| server.node))
     }
 
-    /// The curve of each node.
+    /// Returns the power curve of each node.
     #[must_use]
     pub fn curves(&self) -> Vec<Curve> {
         self.servers.iter().map(|server| server.curve).collect()
     }
 }
 
-/// A fleet of `servers`, drawn from some results, and `boards`, in random order.
+/// Builds a fleet of `servers` servers drawn from `results` and `boards` single-board computers, in random
+/// order.
 #[must_use]
 pub fn fleet(results: &[Server], servers: usize, boards: usize, seed: u64) -> Fleet {
     let mut random = fastrand::Rng::with_seed(seed);
@@ -60,12 +61,13 @@ pub fn fleet(results: &[Server], servers: usize, boards: usize, seed: u64) -> Fl
     Fleet { servers, is_always_on: false }
 }
 
-/// Reads SPECpower results. Lines that lack a figure are left out, and so are results of several nodes.
+/// Parses SPECpower results. Skips incomplete lines and multi-node results.
 ///
-/// The overall result tells the mean power over all loads, and that how the curve bends between idle and full.
+/// The overall result gives the mean power over all loads, which determines the curve's bend between idle and
+/// full load.
 ///
 /// # Errors
-/// The name of a column that is missing, or that there is no result.
+/// Fails if a column is missing or no result is usable.
 pub fn parse(text: &str) -> Result<Vec<Server>, String> {
     let mut lines = text.lines().map(cells);
     let head = lines.next().unwrap_or_default();
@@ -99,7 +101,8 @@ pub fn parse(text: &str) -> Result<Vec<Server>, String> {
     if all.is_empty() { Err("there is no result that can be used".into()) } else { Ok(all) }
 }
 
-/// The exponent whose power over all loads has this mean, between idle (0) and full (1).
+/// Returns the exponent of the curve with this mean power over all loads, scaled from idle (0) to full load
+/// (1).
 fn bend(mean: f64) -> Option<f64> {
     let mean_of = |bend: f64| {
         let loads = (1..LOADS).map(|load| (f64::from(load) / f64::from(LOADS - 1)).powf(bend));
@@ -116,7 +119,7 @@ fn bend(mean: f64) -> Option<f64> {
     Some(low)
 }
 
-/// The cells of a line of comma-separated values; commas between quotes are no ends.
+/// Splits a CSV line into cells. Commas inside quotes do not split.
 #[must_use]
 pub fn cells(line: &str) -> Vec<String> {
     let (mut cells, mut cell, mut quoted) = (Vec::new(), String::new(), false);

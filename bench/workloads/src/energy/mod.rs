@@ -1,7 +1,8 @@
-//! What fleets of servers and single-board computers draw over some days, by who places their pods.
+//! Energy benchmark: the consumption of fleets of servers and single-board computers over several days, by
+//! placement policy.
 //!
-//! Servers are real ones, by their published SPECpower results, read from a folder and never kept here. Pods come and
-//! go in waves of a day. Nodes without pods sleep, whoever the policy is, or never do.
+//! Servers are modelled on published SPECpower results, which are read from a folder and not stored in the
+//! repository. Pods arrive in a daily cycle. Empty nodes either sleep under every policy or never sleep.
 
 mod days;
 mod fleet;

@@ -6,7 +6,7 @@ const HEAD: &str = "Date Submitted,Nodes,Total Memory (GB),ssj_ops @ 100%,avg. w
 
 #[test]
 fn curve_has_the_mean_power_that_was_published() {
-    // Half the work on the average at 5,000 operations for each watt: 100 W.
+    // On average half the throughput, at 5,000 operations per watt, gives 100 W.
     let text =
         format!("{HEAD}\n\"May 1, 2019\",1,64,\"1,000,000\",200,40,5000\n\"May 1, 2009\",1,64,1,2,1,1\n");
     let all = parse(&text).unwrap();

@@ -1,4 +1,5 @@
-//! Random small fleets: clusters at some distance from each other, servers and small boards, services that talk.
+//! Generates small random fleets: clusters at various distances, servers and small boards, and communicating
+//! services.
 // All numbers are far below 2^32.
 #![allow(clippy::cast_possible_truncation)]
 
@@ -9,21 +10,22 @@ use fastrand::Rng;
 
 use super::Case;
 
-/// What nodes are like: processor (in tenths of a core), memory (in units of 256 MiB), power when idle and for a tenth of a
-/// core (in tenths of a watt), price of a tenth of a core.
+/// Kinds of nodes: CPU (in tenths of a core) and memory (in units of 256 MiB); idle power and power per tenth
+/// of a core (in tenths of a watt); price of a tenth of a core.
 const KINDS: [([u32; 2], u32, u32, u32); 3] =
     [([320, 512], 900, 6, 5), ([80, 128], 150, 7, 3), ([40, 32], 27, 1, 1)];
 
-/// The fleet of a seed: at most 60 replicas on at most 10 nodes in at most 4 clusters.
+/// Returns the case for a seed: at most 60 replicas on at most 10 nodes in at most 4 clusters.
 ///
-/// Replicas of a service are alike, and services that talk have at most one on each node: so they can be told apart by
-/// nothing but their nodes, which keeps the integer programs small.
+/// Replicas of a service are identical, and a communicating service has at most one per node. Replicas
+/// therefore differ only by their node, which keeps the integer programs small.
 #[must_use]
 pub fn case(seed: u64) -> Case {
     let mut rng = Rng::with_seed(seed ^ 0x6d69_7865_6400);
     loop {
         let (problem, wish) = draw(&mut rng);
-        // Where the services would be if somebody had put each where there was room: what is not allowed is drawn anew.
+        // The initial placement puts each replica on any node with room. If it breaks a rule, the case is
+        // drawn again.
         if let Some(before) = wish.filter(|before| check(&problem, before, before).is_ok()) {
             return Case { problem: Arc::new(problem), before };
         }
@@ -62,7 +64,7 @@ fn draw(rng: &mut Rng) -> (Problem, Option<Vec<u32>>) {
     (problem, before)
 }
 
-/// Delays within and between clusters, and what moves between them cost.
+/// Draws the delays and move distances within and between clusters.
 fn network(problem: &mut Problem, clusters: u32, rng: &mut Rng) {
     let between: Vec<u32> = (0..clusters * clusters).map(|_| rng.u32(10..60)).collect();
     let nodes = problem.nodes.len();
@@ -104,7 +106,8 @@ fn services(problem: &mut Problem, rng: &mut Rng) {
         problem.services.push(Service {
             zones_min: if replicas > 1 && rng.u8(..) < 80 { 2 } else { 0 },
             needs: vec![],
-            // Whoever talks is alone, see `case`; which of them do is known at the end.
+            // Communicating services get one replica per node (see `case`). That is set below, once all
+            // channels are known.
             beside_max: rng.u32(0..3),
             together: rng.u32(0..60),
             per_zone: (rng.u8(..) < 40).then_some(2),
@@ -129,11 +132,11 @@ fn services(problem: &mut Problem, rng: &mut Rng) {
     }
 }
 
-/// Each replica on some node that has room and keeps the rules, as somebody without an objective would.
+/// Puts each replica on a random node that has room and satisfies the rules, ignoring the objective.
 fn place(problem: &Problem, rng: &mut Rng) -> Option<Vec<u32>> {
     let mut before: Vec<u32> = Vec::new();
     let mut part = Problem { replicas: vec![], ..problem.clone() };
-    // Rules that only a whole service can keep are looked at in the end.
+    // Rules that apply to a whole service are checked at the end.
     for service in &mut part.services {
         (service.zones_min, service.needs) = (0, vec![]);
     }

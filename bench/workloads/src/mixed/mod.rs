@@ -1,5 +1,6 @@
-//! Small fleets with every term of the objective, and how good a placement can be at best: proven by a solver of mixed
-//! integer programs ([`optima`]), or known because the placement was there first ([`planted`]).
+//! Placement problems with a known optimum. For small fleets with every term of the objective, a mixed
+//! integer solver has proven it ([`optima`]). Other problems are built around an optimal placement
+//! ([`planted`]).
 
 mod cases;
 mod planted;
@@ -13,19 +14,19 @@ pub use cases::case;
 pub use planted::{Planted, planted};
 pub use program::program;
 
-/// A problem, and where its replicas are.
+/// A problem and its initial placement.
 #[derive(Debug, Clone)]
 pub struct Case {
     /// The problem.
     pub problem: Arc<Problem>,
-    /// The node of each replica.
+    /// The initial node of each replica.
     pub before: Vec<u32>,
 }
 
 /// Lowest costs of [`case`]s, by seed, as `bench/workloads/optima/prove.py` has proven them: lines of `seed,cost`.
 const OPTIMA: &str = include_str!("optima.csv");
 
-/// Seeds of [`case`]s and their lowest costs, as far as they were proven.
+/// Returns the seed and optimal cost of each [`case`] whose optimum has been proven.
 pub fn optima() -> impl Iterator<Item = (u64, u64)> {
     OPTIMA.lines().filter_map(|line| {
         let (seed, cost) = line.split_once(',')?;

@@ -1,4 +1,4 @@
-//! Problems of any size whose best placement was there first: it costs nothing, so no other can be better.
+//! Problems of any size that are built around a planted placement of zero cost, which is therefore optimal.
 // All numbers are far below 2^32.
 #![allow(clippy::cast_possible_truncation)]
 
@@ -9,23 +9,23 @@ use fastrand::Rng;
 
 use super::Case;
 
-/// What was planted.
+/// The kind of planted solution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Planted {
-    /// Replicas that together fill each node up to what is safe: a cost means that a node is fuller.
+    /// Replicas fill each node up to its safe capacity. Any cost means that a node is fuller than that.
     Packing,
-    /// Services that talk to those of their own community only, which has a cluster's room: a cost means that two are in
-    /// different clusters, or that a node is fuller than is safe.
+    /// Services communicate only within their community, which fits in one cluster. Any cost means that two
+    /// partners are in different clusters, or that a node is above its safe capacity.
     Communities,
 }
 
-/// Nodes of a cluster.
+/// Nodes per cluster.
 const CLUSTER: usize = 4;
-/// What is safe on a node, of each resource.
+/// The safe capacity of a node, for each resource.
 const SAFE: u32 = 1_000;
 
-/// A problem on `nodes` nodes that can be solved at no cost, with every replica somewhere else. `load` is the share, in per
-/// cent, of what is safe that replicas take on each node.
+/// Returns a problem on `nodes` nodes that has a zero-cost solution, with the replicas scattered at random.
+/// `load` is the percentage of each node's safe capacity that the solution uses.
 #[must_use]
 pub fn planted(kind: Planted, nodes: usize, load: u32, seed: u64) -> Case {
     let mut rng = Rng::with_seed(seed ^ 0x706c_616e_7465_6400);
@@ -35,7 +35,7 @@ pub fn planted(kind: Planted, nodes: usize, load: u32, seed: u64) -> Case {
         problem.nodes.push(Node {
             cluster: (node / CLUSTER) as u32,
             zone: node as u32,
-            // Room to pass through while searching.
+            // Extra capacity, so that the search can pass through overfull states.
             capacity: vec![SAFE * 3 / 2; 2],
             safe: vec![SAFE; 2],
             ..Node::default()
@@ -64,7 +64,7 @@ pub fn planted(kind: Planted, nodes: usize, load: u32, seed: u64) -> Case {
     Case { problem: Arc::new(problem), before }
 }
 
-/// Each service talks to one or two of those before it in its cluster.
+/// Adds channels from each service to up to two earlier services in its cluster.
 fn talk(problem: &mut Problem, home: &[u32], rng: &mut Rng) {
     let cluster = |service: usize| home[service] as usize / CLUSTER;
     for service in 0..home.len() {
@@ -78,7 +78,7 @@ fn talk(problem: &mut Problem, home: &[u32], rng: &mut Rng) {
     }
 }
 
-/// Cuts an amount into parts, none of them empty.
+/// Splits an amount into random parts.
 fn cut(amount: u32, parts: usize, rng: &mut Rng) -> Vec<u32> {
     let mut ends: Vec<u32> = (1..parts).map(|_| rng.u32(1..amount)).collect();
     ends.extend([0, amount]);
@@ -86,7 +86,7 @@ fn cut(amount: u32, parts: usize, rng: &mut Rng) -> Vec<u32> {
     ends.windows(2).map(|ends| ends[1] - ends[0]).collect()
 }
 
-/// Every replica on any node that has room, or `None` if some found none.
+/// Puts every replica on a random node with room. Returns `None` if some replica finds none.
 fn scatter(problem: &Problem, rng: &mut Rng) -> Option<Vec<u32>> {
     let mut free: Vec<Vec<u32>> = problem.nodes.iter().map(|node| node.capacity.clone()).collect();
     let place = |replica: &Replica| {

@@ -1,9 +1,9 @@
-//! A problem as a mixed integer program, in the LP format that solvers read.
+//! Writes a problem as a mixed integer program, in the LP format that solvers read.
 //!
-//! Replicas of a service are alike in [`super::case`]s, so a program counts them: `x` of a service and a node is how many are
-//! there, `f` how many of a node's go to another. What is the product of two counts becomes a flow between them, which is
-//! exact where both are 0 or 1 (Adams & Sherali, «A tight linearization and an algorithm for zero-one quadratic programming
-//! problems», 1986).
+//! Replicas of a service are identical in [`super::case`]s, so the program counts them: `x` is the number of
+//! a service's replicas on a node, and `f` the number that move from one node to another. A product of two
+//! counts is linearised as a flow between them, which is exact if both are 0 or 1 (Adams & Sherali, «A tight
+//! linearization and an algorithm for zero-one quadratic programming problems», 1986).
 
 use std::fmt::Write as _;
 
@@ -11,10 +11,10 @@ use codeco_solver::{Channel, Problem};
 
 use super::Case;
 
-/// Sums and rules of a program, as they are found.
+/// The objective and constraints of a program under construction.
 struct Program<'a> {
     problem: &'a Problem,
-    /// Replicas of each service on each node before.
+    /// The initial number of replicas of each service on each node.
     before: Vec<Vec<u32>>,
     objective: String,
     rules: String,
@@ -22,7 +22,7 @@ struct Program<'a> {
     integers: Vec<String>,
 }
 
-/// The program whose lowest value is the lowest cost of a case.
+/// Returns the program whose minimum is the optimal cost of a case.
 #[must_use]
 pub fn program(case: &Case) -> String {
     let problem = &*case.problem;
@@ -58,7 +58,8 @@ impl Program<'_> {
         }
     }
 
-    /// `terms` compared with a number; each is a factor and a variable.
+    /// Adds a constraint that compares the sum of `terms` with a number. Each term is a factor and a
+    /// variable.
     fn rule(&mut self, terms: &[(i64, String)], relation: &str, number: i64) {
         for (factor, variable) in terms {
             let _ = write!(self.rules, " {factor:+} {variable}");
@@ -71,7 +72,7 @@ impl Program<'_> {
         self.integers.push(variable);
     }
 
-    /// What a service's replicas are alike in.
+    /// Returns one replica of a service, which represents all of them.
     fn replica(&self, service: usize) -> Option<&codeco_solver::Replica> {
         self.problem.replicas.iter().find(|replica| replica.service as usize == service)
     }
@@ -111,7 +112,7 @@ impl Program<'_> {
                 }
                 come.push((-1, x.clone()));
                 self.rule(&come, "=", 0);
-                // Pairs are a convex function of their number.
+                // The number of co-located pairs is a convex function of the number of replicas.
                 if rules.together > 0 && most > 1 {
                     let pairs = format!("p_{service}_{node}");
                     self.cost(rules.together, &pairs);
@@ -127,7 +128,7 @@ impl Program<'_> {
         self.cost(self.problem.service_weight, "moved");
     }
 
-    /// Zones of a service, and clusters where it needs others.
+    /// Adds a service's zone constraints, and requires the services that it depends on in the same cluster.
     fn places(&mut self, service: usize, all: u32) {
         let problem = self.problem;
         let rules = &problem.services[service];
@@ -189,7 +190,7 @@ impl Program<'_> {
                     .push(([all.clone(), vec![(-1, format!("o_{index}_{kind}"))]].concat(), node.safe[kind]));
                 costs.push((u64::from(resource.weight), format!("o_{index}_{kind}")));
                 if resource.transient {
-                    // What leaves stays until it has moved.
+                    // A replica that moves away still uses transient resources on its old node.
                     for service in (0..problem.services.len()).filter(|of| self.before[*of][index] > 0) {
                         let amount =
                             self.replica(service).map_or(0, |replica| i64::from(replica.demand[kind]));
@@ -236,7 +237,8 @@ impl Program<'_> {
         }
     }
 
-    /// Each pair of nodes carries as much of a channel as the two services have replicas there.
+    /// Adds a channel's flows: each pair of nodes carries the product of the two services' replica counts
+    /// there.
     fn channel(&mut self, index: usize, channel: Channel) {
         let (one, other) = (channel.one as usize, channel.other as usize);
         let size = |service: usize| i64::from(self.before[service].iter().sum::<u32>());

@@ -1,85 +1,85 @@
-//! A cluster as policies see it: what nodes have, and what of it is free.
+//! A cluster as policies see it: the capacity and free resources of each node.
 
-/// Thousandths of a whole GPU.
+/// One whole GPU, in thousandths.
 pub const WHOLE_GPU: u16 = 1000;
 
-/// The most GPUs a node can have.
+/// Maximum GPUs per node.
 pub const GPUS_MAX: usize = 16;
 
-/// What a pod asks for.
+/// The resource requests of a pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Pod {
-    /// Processor, in thousandths of a core.
+    /// CPU, in millicores.
     pub cpu: u32,
     /// Memory, in MiB.
     pub memory: u32,
-    /// How many GPUs.
+    /// Number of GPUs.
     pub gpus: u8,
-    /// What it needs of each of them, in thousandths: [`WHOLE_GPU`], or less if it shares one with others.
+    /// The share needed of each GPU, in thousandths: [`WHOLE_GPU`], or less if the GPU is shared.
     pub gpu_share: u16,
 }
 
 impl Pod {
-    /// What it asks for of all its GPUs, in thousandths of one.
+    /// Returns the total GPU request, in thousandths of a GPU.
     #[must_use]
     pub const fn gpu_total(&self) -> u32 {
         self.gpus as u32 * self.gpu_share as u32
     }
 }
 
-/// What a node has.
+/// The capacity of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Node {
-    /// Processor, in thousandths of a core.
+    /// CPU, in millicores.
     pub cpu: u32,
     /// Memory, in MiB.
     pub memory: u32,
-    /// How many GPUs; those above [`GPUS_MAX`] are not used.
+    /// Number of GPUs. Any beyond [`GPUS_MAX`] are not used.
     pub gpus: u8,
 }
 
-/// The number of a node. It is never given to another one.
+/// The id of a node. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u32);
 
 impl NodeId {
-    /// Its index in [`Cluster::nodes`].
+    /// Returns the node's index in [`Cluster::nodes`].
     #[must_use]
     pub const fn index(self) -> usize {
         self.0 as usize
     }
 }
 
-/// Where a pod runs.
+/// The node and GPUs on which a pod runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Place {
-    /// On which node.
+    /// The node.
     pub node: NodeId,
-    /// On which of its GPUs: one bit for each.
+    /// Bit mask of the node's GPUs that the pod uses.
     pub gpus: u16,
 }
 
-/// A node and what is free on it.
+/// A node and its free resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct State {
-    /// What it has.
+    /// The node's capacity.
     pub node: Node,
-    /// Free processor, in thousandths of a core.
+    /// Free CPU, in millicores.
     pub cpu: u32,
     /// Free memory, in MiB.
     pub memory: u32,
-    /// What is free of each GPU, in thousandths.
+    /// The free share of each GPU, in thousandths.
     gpus: [u16; GPUS_MAX],
-    /// Pods that run there.
+    /// Number of running pods.
     pub pods: u32,
-    /// How often it has changed. What was counted for a node is still right if this has stayed the same.
+    /// A change counter. Values cached for the node stay valid while it is unchanged.
     pub revision: u32,
-    /// Whether it is there.
+    /// True if the node is in the cluster.
     pub is_up: bool,
 }
 
 impl State {
-    /// An empty node.
+    /// Creates an empty node.
     #[must_use]
     pub fn new(node: Node) -> Self {
         let mut gpus = [0; GPUS_MAX];
@@ -87,19 +87,19 @@ impl State {
         Self { node, cpu: node.cpu, memory: node.memory, gpus, pods: 0, revision: 0, is_up: true }
     }
 
-    /// What is free of each GPU, in thousandths.
+    /// Returns the free share of each GPU, in thousandths.
     #[must_use]
     pub fn gpus(&self) -> &[u16] {
         &self.gpus[..usize::from(self.node.gpus).min(GPUS_MAX)]
     }
 
-    /// What is free of all GPUs together, in thousandths of one.
+    /// Returns the total free GPU capacity, in thousandths of a GPU.
     #[must_use]
     pub fn gpu_total(&self) -> u32 {
         self.gpus().iter().map(|free| u32::from(*free)).sum()
     }
 
-    /// Whether there is room for a pod.
+    /// Returns `true` if the node has room for a pod.
     #[must_use]
     pub fn fits(&self, pod: &Pod) -> bool {
         let has_gpus = || {
@@ -109,8 +109,8 @@ impl State {
         self.is_up && self.cpu >= pod.cpu && self.memory >= pod.memory && (pod.gpus == 0 || has_gpus())
     }
 
-    /// The GPUs that a pod leaves least free of, as a mask; those with the lowest numbers among equals. Nothing if they
-    /// are too few.
+    /// Returns the mask of the GPUs that fit the pod most tightly, preferring lower indices on ties. Returns
+    /// `None` if too few GPUs have room.
     #[must_use]
     pub fn tightest_gpus(&self, pod: &Pod) -> Option<u16> {
         let mut mask = 0_u16;
@@ -123,7 +123,7 @@ impl State {
         Some(mask)
     }
 
-    /// The same node with a pod more, which must fit there.
+    /// Returns the node with a pod added. The pod must fit.
     #[must_use]
     pub fn with(mut self, pod: &Pod, gpus: u16) -> Self {
         self.cpu = self.cpu.saturating_sub(pod.cpu);
@@ -136,7 +136,7 @@ impl State {
         self
     }
 
-    /// The same node with a pod less, which must have been there.
+    /// Returns the node with a pod removed. The pod must have been on it.
     #[must_use]
     pub fn without(mut self, pod: &Pod, gpus: u16) -> Self {
         self.cpu = (self.cpu + pod.cpu).min(self.node.cpu);
@@ -149,7 +149,7 @@ impl State {
         self
     }
 
-    /// Shares in use of processor, memory and GPUs, between 0 and 1. What a node does not have is not in use.
+    /// Returns the used shares of CPU, memory and GPUs, from 0 to 1. The share of an absent resource is 0.
     #[must_use]
     pub fn in_use(&self) -> [f64; 3] {
         let share = |free: u32, has: u32| if has == 0 { 0.0 } else { 1.0 - f64::from(free) / f64::from(has) };
@@ -158,53 +158,53 @@ impl State {
     }
 }
 
-/// The GPUs of a mask.
+/// Iterates over the GPUs in a mask.
 fn chosen(gpus: &mut [u16; GPUS_MAX], mask: u16) -> impl Iterator<Item = &mut u16> {
     gpus.iter_mut().enumerate().filter_map(move |(gpu, free)| (mask & (1 << gpu) != 0).then_some(free))
 }
 
-/// A place that a pod cannot have.
+/// The error for a pod that does not fit its place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("there is no room for {pod:?} at {place:?}")]
 pub struct NoRoom {
     /// The pod.
     pub pod: Pod,
-    /// Where it was to go.
+    /// The requested place.
     pub place: Place,
 }
 
-/// Nodes and what is free on them.
+/// Nodes and their free resources.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Cluster {
     nodes: Vec<State>,
 }
 
 impl Cluster {
-    /// A cluster of empty nodes.
+    /// Creates a cluster of empty nodes.
     #[must_use]
     pub fn new(nodes: impl IntoIterator<Item = Node>) -> Self {
         Self { nodes: nodes.into_iter().map(State::new).collect() }
     }
 
-    /// All nodes that have ever been there, in the order of their numbers.
+    /// Returns all nodes that have ever joined, in id order.
     #[must_use]
     pub fn nodes(&self) -> &[State] {
         &self.nodes
     }
 
-    /// All nodes that have room for a pod.
+    /// Returns all nodes that have room for a pod.
     pub fn open(&self, pod: &Pod) -> impl Iterator<Item = (NodeId, &State)> {
         (0..).map(NodeId).zip(&self.nodes).filter(|(_, state)| state.fits(pod))
     }
 
-    /// A node comes.
+    /// Adds a node.
     pub fn join(&mut self, node: Node) -> NodeId {
         self.nodes.push(State::new(node));
         #[allow(clippy::cast_possible_truncation)]
         NodeId(self.nodes.len() as u32 - 1)
     }
 
-    /// A node goes, and all that runs there ends.
+    /// Removes a node and ends all its pods.
     pub fn leave(&mut self, node: NodeId) {
         if let Some(state) = self.nodes.get_mut(node.index()) {
             let revision = state.revision + 1;
@@ -212,10 +212,10 @@ impl Cluster {
         }
     }
 
-    /// A pod comes.
+    /// Places a pod.
     ///
     /// # Errors
-    /// If there is no room for it, or the GPUs are not as many as it needs.
+    /// Fails if the pod does not fit, or if the mask has the wrong number of GPUs.
     pub fn place(&mut self, pod: &Pod, place: Place) -> Result<(), NoRoom> {
         let error = NoRoom { pod: *pod, place };
         let state = self.nodes.get_mut(place.node.index()).ok_or(error)?;
@@ -229,7 +229,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A pod ends. Nothing happens if its node has gone.
+    /// Removes a pod. Does nothing if its node has left.
     pub fn remove(&mut self, pod: &Pod, place: Place) {
         if let Some(state) = self.nodes.get_mut(place.node.index()).filter(|state| state.is_up) {
             *state = state.without(pod, place.gpus);

@@ -1,20 +1,22 @@
-//! Fragmentation gradient descent: places pods where they make the fewest GPUs useless for others.
+//! Fragmentation gradient descent: places pods where they make the least GPU capacity unusable for other
+//! pods.
 
 use std::collections::BTreeMap;
 
 use super::{Cluster, NodeId, Place, Pod, Policy, State};
 
-/// Kinds of pods that are expected, each with its share of all.
+/// The expected kinds of pods, each with its share of all pods.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Mix {
     kinds: Vec<(Pod, f64)>,
 }
 
 impl Mix {
-    /// Share of all pods that the kinds which count must make up, the most frequent ones first.
+    /// The most frequent kinds are kept until they cover this share of all pods.
     const POPULAR: f64 = 0.95;
 
-    /// The mix of some pods, without the rarest kinds. Memory does not tell kinds apart.
+    /// Returns the mix of some pods, without the rarest kinds. Memory is ignored when grouping pods into
+    /// kinds.
     #[must_use]
     pub fn of<'a>(pods: impl IntoIterator<Item = &'a Pod>) -> Self {
         let mut counts = BTreeMap::<Pod, u32>::new();
@@ -37,8 +39,8 @@ impl Mix {
         Self { kinds }
     }
 
-    /// How much of a node's free GPUs, in thousandths of one, a pod of this mix cannot be expected to use. For a pod
-    /// without GPUs that is all of it.
+    /// Returns the expected free GPU capacity of a node, in thousandths of a GPU, that a pod of this mix
+    /// cannot use. For a pod without GPUs that is all of it.
     #[must_use]
     pub fn fragment(&self, state: &State) -> f64 {
         let all = state.gpu_total();
@@ -50,7 +52,7 @@ impl Mix {
     }
 }
 
-/// What a pod cannot use of the free GPUs of a node, which are `all` together.
+/// Returns the part of a node's free GPU capacity, `all`, that a pod cannot use.
 fn useless(state: &State, pod: &Pod, all: u32) -> u32 {
     if pod.gpus == 0 || state.cpu < pod.cpu {
         return all;
@@ -65,7 +67,7 @@ fn useless(state: &State, pod: &Pod, all: u32) -> u32 {
     if open >= pod.gpus { all - sum } else { all }
 }
 
-/// A node's best GPUs for a kind of pods, and how many fewer thousandths of GPUs are fragments with it.
+/// A node's best GPUs for a kind of pod, and the resulting drop in fragmentation, in thousandths of a GPU.
 #[derive(Debug, Clone, Copy)]
 struct Gain {
     revision: u32,
@@ -73,11 +75,11 @@ struct Gain {
     gain: f64,
 }
 
-/// Fragmentation gradient descent: the node, and there the GPU, where the expected fragment grows least by the pod
-/// (Weng et al., «Beware of fragmentation: scheduling GPU-sharing workloads with fragmentation gradient descent»,
-/// USENIX ATC 2023).
+/// Fragmentation gradient descent: chooses the node and GPU on which the pod increases the expected
+/// fragmentation least (Weng et al., «Beware of fragmentation: scheduling GPU-sharing workloads with
+/// fragmentation gradient descent», USENIX ATC 2023).
 ///
-/// It knows the mix of pods from the start, as in the paper.
+/// As in the paper, the policy knows the mix of pods from the start.
 #[derive(Debug, Clone)]
 pub struct Fgd {
     mix: Mix,
@@ -86,22 +88,22 @@ pub struct Fgd {
 }
 
 impl Fgd {
-    /// With the mix that it expects.
+    /// Creates the policy for an expected mix.
     #[must_use]
     pub const fn new(mix: Mix) -> Self {
         Self { mix, is_rounded: false, gains: BTreeMap::new() }
     }
 
-    /// As its authors have released it (`fgd_score.go` in their simulator): gains are scores in whole numbers from 0 to
-    /// 100, so that many are equal, and of these the first node, and the first GPU there, is taken.
+    /// Creates the policy as its authors released it (`fgd_score.go` in their simulator). Gains are rounded
+    /// to integer scores from 0 to 100, so ties are frequent. The first node and its first GPU win a tie.
     #[must_use]
     pub const fn released(mix: Mix) -> Self {
         Self { mix, is_rounded: true, gains: BTreeMap::new() }
     }
 }
 
-/// The GPUs among which a pod's may be chosen, each a mask: one for each amount that is free if it shares one, else
-/// whole ones.
+/// Returns the candidate GPU masks for a pod: one per distinct free share if the pod shares a GPU, otherwise
+/// one mask of whole GPUs.
 pub(super) fn choices(state: &State, pod: &Pod) -> impl Iterator<Item = u16> {
     let shares_one = pod.gpus == 1 && pod.gpu_share < super::WHOLE_GPU;
     let whole = if shares_one { None } else { state.tightest_gpus(pod) };
@@ -113,7 +115,7 @@ pub(super) fn choices(state: &State, pod: &Pod) -> impl Iterator<Item = u16> {
     single.chain(whole)
 }
 
-/// A gain in thousandths of a GPU as kube-scheduler wants its scores.
+/// Converts a gain in thousandths of a GPU to a kube-scheduler score.
 fn rounded(gain: f64) -> f64 {
     (100.0 / (1.0 + (-gain / f64::from(super::WHOLE_GPU)).exp())).floor()
 }

@@ -1,25 +1,26 @@
-//! Our own policy for GPUs: it looks at what will stay free in the end, and at which places are becoming rare.
+//! CODECO's policy for GPUs. It considers the capacity that will end up unused, and the kinds of room that
+//! are becoming scarce.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::fgd::choices;
 use super::{Cluster, GPUS_MAX, NodeId, Place, Pod, Policy, State, WHOLE_GPU};
 
-/// Runs of pods that are offered to a node to see what stays free, and the pods of each.
+/// Number and length of the pod sequences that are offered to a node to estimate its leftover.
 const RUNS: usize = 16;
 const RUN_LENGTH: usize = 100;
-/// Pods that are remembered.
+/// Size of the sample of past pods.
 const REMEMBERED: usize = 4096;
-/// Prices are told anew after so many pods.
+/// Prices are recomputed after this many pods.
 const PRICED_EVERY: u64 = 100;
-/// What a node more in use must save, in thousandths of a GPU. With none, a node that is empty is taken for a
-/// difference that is chance; with a whole GPU, packing gets as bad as without foresight.
+/// The saving required to open an empty node, in thousandths of a GPU. At zero, empty nodes are opened for
+/// differences that are only noise. At a whole GPU, packing is as bad as without foresight.
 const OPENING: f64 = 100.0;
 
-/// All that a value depends on: free processor, and free GPUs in order.
+/// The cache key for a node's value: free CPU, and the sorted free GPU shares.
 type Key = (u32, [u16; GPUS_MAX]);
 
-/// What is known of a node for a kind of pods.
+/// The cached best GPUs and cost of a node for one kind of pod.
 #[derive(Debug, Clone, Copy)]
 struct Known {
     revision: u32,
@@ -27,17 +28,18 @@ struct Known {
     cost: f64,
 }
 
-/// Places a pod where it costs least of what the cluster can still take. Two things are counted, in thousandths of a
-/// GPU:
+/// Places a pod where it least reduces the cluster's remaining usable capacity. The cost has two terms, in
+/// thousandths of a GPU:
 ///
-/// - **What stays free.** Pods drawn from those seen so far are offered to the node until it is as good as full, with
-///   the new pod and without it. Where more is left over with it, it is in the way. Fragmentation gradient descent
-///   (Weng et al., USENIX ATC 2023) asks the same of the next pod only.
-/// - **What gets rare.** Room for a kind of pods costs what such a pod asks for, times how likely more of them come
-///   than there is room for: Littlewood's rule («Forecasting and control of passenger bookings», AGIFORS 1972), by
-///   which airlines keep seats. So the few nodes that can take the largest pods are used last.
+/// - **Leftover.** Pods sampled from past arrivals are offered to the node until it is practically full, with
+///   and without the new pod. The cost is the extra capacity left unused. Fragmentation gradient descent
+///   (Weng et al., USENIX ATC 2023) looks ahead by only one pod.
+/// - **Scarcity.** Room for a kind of pod costs that pod's request times the probability that more such pods
+///   arrive than there is room for. This is Littlewood's rule («Forecasting and control of passenger
+///   bookings», AGIFORS 1972), which airlines use to hold back seats. So the few nodes that fit the largest
+///   pods are used last.
 ///
-/// It knows nothing of the pods to come, and learns their mix as they arrive.
+/// The policy has no knowledge of future pods and learns their mix as they arrive.
 #[derive(Debug, Clone)]
 pub struct Foresight {
     random: fastrand::Rng,
@@ -46,7 +48,8 @@ pub struct Foresight {
     sample: Vec<Pod>,
     draw_at: u64,
     runs: Vec<Vec<Pod>>,
-    /// What it costs to take away room for one pod of a kind, in thousandths of a GPU, where that is anything.
+    /// The cost of removing room for one pod of each kind, in thousandths of a GPU. Kinds that cost nothing
+    /// are omitted.
     prices: Vec<(Pod, f64)>,
     leftovers: HashMap<Key, f64>,
     rooms: HashMap<Key, f64>,
@@ -54,7 +57,7 @@ pub struct Foresight {
 }
 
 impl Foresight {
-    /// With a seed for the pods it remembers and offers.
+    /// Creates the policy with a seed for its sampling.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
@@ -70,8 +73,8 @@ impl Foresight {
         }
     }
 
-    /// Remembers a pod, so that each one seen is as likely in the sample (Vitter, «Random sampling with a reservoir»,
-    /// 1985).
+    /// Adds a pod to the sample, so that every pod seen is equally likely to be in it (Vitter, «Random
+    /// sampling with a reservoir», 1985).
     fn see(&mut self, pod: Pod) {
         self.seen += 1;
         if self.sample.len() < REMEMBERED {
@@ -83,7 +86,7 @@ impl Foresight {
         }
     }
 
-    /// Draws the runs anew.
+    /// Draws new pod sequences from the sample.
     fn draw(&mut self) {
         let (sample, random) = (&self.sample, &mut self.random);
         let mut run = || {
@@ -94,9 +97,10 @@ impl Foresight {
         self.leftovers.clear();
     }
 
-    /// Sets prices by the room that there is, for as many pods to come as there are free GPUs for.
+    /// Sets prices from the available room, expecting as many future pods as the free GPUs can hold.
     ///
-    /// For each size of nodes, a pod that fills one counts as seen: or the first of the largest would find none left.
+    /// For each node size, a pod that fills the node counts as seen. Otherwise the first such pod would find
+    /// no node left.
     fn price(&mut self, cluster: &Cluster) {
         let up = cluster.nodes().iter().filter(|state| state.is_up && state.node.gpus > 0);
         let sizes: BTreeSet<Pod> = up
@@ -109,8 +113,8 @@ impl Foresight {
         let asked: f64 = self.sample.iter().map(|pod| f64::from(pod.gpu_total())).sum();
         let free: f64 = cluster.nodes().iter().map(|state| f64::from(state.gpu_total())).sum();
         let price = |(pod, count): (&Pod, &u32)| {
-            // Nodes with several free GPUs are few, and all pods that ask for as many want the same: who needs more
-            // processor takes the room, too.
+            // Nodes with several free GPUs are rare, and all pods that ask for the same number of whole GPUs
+            // compete for them. So pods that need more CPU count as demand for this room too.
             let rivals = counts.iter().filter(|(other, _)| {
                 let gpus = (other.gpus, other.gpu_share) == (pod.gpus, WHOLE_GPU);
                 gpus && pod.gpu_share == WHOLE_GPU && other.cpu > pod.cpu
@@ -126,7 +130,7 @@ impl Foresight {
         self.known.clear();
     }
 
-    /// What a node is worth as it is: its room at today's prices, less what will stay free.
+    /// Returns a node's value: its room at current prices, minus its expected leftover.
     fn value(&mut self, state: &State) -> f64 {
         let mut gpus = [0; GPUS_MAX];
         gpus[..state.gpus().len()].copy_from_slice(state.gpus());
@@ -154,7 +158,7 @@ impl Foresight {
     }
 }
 
-/// How many pods of a kind a node has room for.
+/// Returns the number of pods of a kind that fit on a node.
 fn room(state: &State, pod: &Pod) -> u32 {
     let by_cpu = state.cpu.checked_div(pod.cpu).unwrap_or(u32::MAX);
     if by_cpu == 0 || !state.is_up {
@@ -165,8 +169,8 @@ fn room(state: &State, pod: &Pod) -> u32 {
     by_cpu.min(gpus / u32::from(pod.gpus).max(1))
 }
 
-/// What stays free of a node's GPUs after it was offered each run of pods, in thousandths of one, on the average.
-/// Memory does not count.
+/// Returns the mean GPU capacity left free after a node is offered each pod sequence, in thousandths of a
+/// GPU. Memory is ignored.
 fn leftover(state: &State, runs: &[Vec<Pod>]) -> f64 {
     let mut sum = 0;
     for run in runs {
@@ -189,14 +193,14 @@ fn leftover(state: &State, runs: &[Vec<Pod>]) -> f64 {
     f64::from(sum) / count
 }
 
-/// Gives a pod the GPUs that it leaves least free of, if there are enough.
+/// Allocates the tightest-fitting GPUs to a pod. Returns `false` if there are too few.
 fn take(gpus: &mut [u16], pod: &Pod) -> bool {
     let open = gpus.iter_mut().filter(|free| **free >= pod.gpu_share);
     if pod.gpus == 1 {
         let tightest = open.min_by_key(|free| **free);
         return tightest.map(|free| *free -= pod.gpu_share).is_some();
     }
-    // Those who ask for several ask for whole ones, which are all alike.
+    // Pods that ask for several GPUs ask for whole ones, which are interchangeable.
     if open.count() < usize::from(pod.gpus) {
         return false;
     }
@@ -205,7 +209,7 @@ fn take(gpus: &mut [u16], pod: &Pod) -> bool {
     true
 }
 
-/// How likely at least `count` events are if `mean` are expected, by Poisson's distribution.
+/// Returns the Poisson probability of at least `count` events when `mean` are expected.
 fn more_than(count: u32, mean: f64) -> f64 {
     let (count, spread) = (f64::from(count), mean.sqrt());
     if count > mean + 8.0 * spread + 10.0 {
@@ -233,7 +237,7 @@ impl Policy for Foresight {
         self.see(kind);
         let draws = self.seen >= self.draw_at;
         if draws {
-            // Twice as many pods tell something new.
+            // Redraw whenever the number of pods seen has doubled.
             self.draw_at = self.seen * 2;
             self.draw();
         }
@@ -274,7 +278,7 @@ mod tests {
     fn leftover_is_what_no_pod_of_the_runs_can_use() {
         let pod = Pod { cpu: 1000, memory: 0, gpus: 1, gpu_share: 400 };
         let state = State::new(Node { cpu: 3000, memory: 1, gpus: 2 });
-        // Two on one GPU and one on the other: then there is no processor.
+        // Two pods fit on one GPU and one on the other; then the CPU is used up.
         assert!((leftover(&state, &[vec![pod; 9]]) - 800.0).abs() < 1e-9);
         assert_eq!((room(&state, &pod), room(&state, &Pod { gpus: 2, gpu_share: WHOLE_GPU, ..pod })), (3, 1));
     }

@@ -5,20 +5,20 @@ use super::{Cluster, NodeId, Place, Pod, Policy, State, WHOLE_GPU, tightest};
 /// Highest score of a node.
 const SCORE_MAX: u64 = 100;
 
-/// How kube-scheduler scores a node with the pod on it (`pkg/scheduler/framework/plugins/noderesources`).
+/// A kube-scheduler scoring strategy, applied to a node with the pod on it
+/// (`pkg/scheduler/framework/plugins/noderesources`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scorer {
-    /// The mean share that is free (`least_allocated.go`, 046d201): its default, which spreads pods.
+    /// The mean free share (`least_allocated.go`, 046d201). This is the default, and it spreads pods.
     LeastAllocated,
-    /// The mean share that is in use (`most_allocated.go`, 81810de), which packs them.
+    /// The mean used share (`most_allocated.go`, 81810de). This packs pods.
     MostAllocated,
-    /// How near the shares in use are to each other (`balanced_allocation.go`, 02d7708): 1 less their standard
-    /// deviation.
+    /// The balance of the used shares (`balanced_allocation.go`, 02d7708): 1 minus their standard deviation.
     BalancedAllocation,
 }
 
-/// kube-scheduler with one of its scores alone, and `percentageOfNodesToScore: 100`: in clusters of a hundred nodes and
-/// more it would else look at some of them only. Among nodes with the same score it takes one at random, as it does.
+/// kube-scheduler with a single scorer and `percentageOfNodesToScore: 100`; by default it scores only a
+/// subset of clusters with a hundred nodes or more. Ties are broken at random, as upstream.
 #[derive(Debug, Clone)]
 pub struct KubeScheduler {
     scorer: Scorer,
@@ -27,19 +27,19 @@ pub struct KubeScheduler {
 }
 
 impl KubeScheduler {
-    /// With processor and memory as its resources, as it is configured if nobody says otherwise.
+    /// Creates a scheduler that scores CPU and memory, as the default configuration does.
     #[must_use]
     pub fn new(scorer: Scorer, seed: u64) -> Self {
         Self { scorer, counts_gpus: false, random: fastrand::Rng::with_seed(seed) }
     }
 
-    /// With GPUs among its resources, each of the same weight.
+    /// Creates a scheduler that also scores GPUs, with equal weights for all resources.
     #[must_use]
     pub fn with_gpus(scorer: Scorer, seed: u64) -> Self {
         Self { counts_gpus: true, ..Self::new(scorer, seed) }
     }
 
-    /// Chooses by the sum of its own score of each node and of what other plugins add to it.
+    /// Chooses the node with the highest sum of this scorer's score and the scores of other plugins.
     pub(crate) fn choose_with(
         &mut self,
         cluster: &Cluster,
@@ -62,16 +62,16 @@ impl KubeScheduler {
         tightest(cluster, pod, best?.1)
     }
 
-    /// From 0 to 100.
+    /// Returns a node's score, from 0 to 100.
     pub(crate) fn score(&self, state: &State, pod: &Pod) -> u64 {
         let gpus = u32::from(state.node.gpus) * u32::from(WHOLE_GPU);
         let all = [
             (state.cpu - pod.cpu, state.node.cpu),
             (state.memory - pod.memory, state.node.memory),
-            // Only the sum of its GPUs counts, not which they are; and only for pods that ask for some.
+            // Only the total GPU capacity counts, and only for pods that request GPUs.
             (state.gpu_total() - pod.gpu_total(), if self.counts_gpus && pod.gpus > 0 { gpus } else { 0 }),
         ];
-        // What a node does not have does not count.
+        // Resources that the node lacks are ignored.
         let known = all.into_iter().filter(|(_, has)| *has > 0);
         let known = known.map(|(free, has)| (u64::from(free), u64::from(has)));
         match self.scorer {
@@ -82,7 +82,7 @@ impl KubeScheduler {
     }
 }
 
-/// The mean in whole numbers, as of the scores of all resources.
+/// Returns the integer mean of the per-resource scores.
 fn mean(scores: impl Iterator<Item = u64>) -> u64 {
     let (sum, count) = scores.fold((0, 0), |(sum, count), score| (sum + score, count + 1));
     sum.checked_div(count).unwrap_or_default()

@@ -1,10 +1,10 @@
-//! Policies that choose a node for a pod, which can take each other's place: those of known schedulers, and our own.
+//! Interchangeable policies that choose a node for a pod: those of well-known schedulers, and CODECO's.
 //!
-//! A [`Policy`] sees the cluster as it is now and one pod that arrives. It does not know what comes later. Pods end and
-//! nodes come and go by changes of the [`Cluster`]; a policy that keeps figures of nodes looks at their
+//! A [`Policy`] sees the current cluster and one arriving pod, but no future pods. Pods end and nodes come
+//! and go through changes to the [`Cluster`]. A policy that caches values per node checks
 //! [`State::revision`].
 //!
-//! All place a pod whenever there is room: none may turn one away to keep room for a better one.
+//! Every policy places a pod whenever there is room. None may reject a pod to keep room for a better one.
 
 mod cluster;
 mod fgd;
@@ -28,18 +28,18 @@ pub use watts::{Curve, Watts};
 
 /// Chooses nodes for pods, one pod at a time.
 pub trait Policy {
-    /// What it is called in tables.
+    /// Returns the policy's name, for tables.
     fn name(&self) -> &'static str;
 
-    /// Where a pod that arrives should run, or nothing if no node has room for it. The caller puts it there.
+    /// Returns the place for an arriving pod, or `None` if no node has room. The caller places the pod.
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place>;
 
-    /// What each node used of its processor when that was last measured, as a share, in the order of their numbers. Most
-    /// policies go by what pods ask for.
+    /// Receives the last measured CPU utilisation of each node, as a share, in id order. Most policies use
+    /// only requests.
     fn measure(&mut self, _loads: &[f64]) {}
 
-    /// Which of the running pods should move, `budget` of them at most, and where to. There is room for each once those
-    /// before it have moved. Most policies move none.
+    /// Returns at most `budget` moves of running pods. Each move must fit once the earlier ones are done.
+    /// Most policies move nothing.
     fn rearrange(
         &mut self,
         _cluster: &Cluster,
@@ -50,7 +50,7 @@ pub trait Policy {
     }
 }
 
-/// The node with the highest score among those with room, and its GPUs that the pod fits best; the first among equals.
+/// Returns the feasible node with the highest score, and its best-fitting GPUs. The first node wins a tie.
 fn highest(cluster: &Cluster, pod: &Pod, score: impl Fn(&State) -> f64) -> Option<Place> {
     let mut best: Option<(f64, NodeId)> = None;
     for (node, state) in cluster.open(pod) {
@@ -62,7 +62,7 @@ fn highest(cluster: &Cluster, pod: &Pod, score: impl Fn(&State) -> f64) -> Optio
     tightest(cluster, pod, best?.1)
 }
 
-/// A place on a node, on the GPUs that the pod leaves least free of.
+/// Returns the place on a node's GPUs that fit the pod most tightly.
 fn tightest(cluster: &Cluster, pod: &Pod, node: NodeId) -> Option<Place> {
     let gpus = cluster.nodes().get(node.index())?.tightest_gpus(pod)?;
     Some(Place { node, gpus })

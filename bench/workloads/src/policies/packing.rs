@@ -1,8 +1,8 @@
-//! Packing by what is left on a node: best fit and dot product.
+//! Packing policies based on a node's remaining resources: best fit and dot product.
 
 use super::{Cluster, Place, Pod, Policy, State, WHOLE_GPU, highest};
 
-/// Processor, memory and GPUs. Each is counted as a share of something, or the larger number would decide.
+/// CPU, memory and GPUs. Scores use shares, or the resource with the largest numbers would dominate.
 type Amounts = [f64; 3];
 
 fn free(state: &State) -> Amounts {
@@ -13,12 +13,12 @@ fn asked(pod: &Pod) -> Amounts {
     [pod.cpu, pod.memory, pod.gpu_total()].map(f64::from)
 }
 
-/// What a node has.
+/// Returns a node's capacity.
 fn has(state: &State) -> Amounts {
     [state.node.cpu, state.node.memory, u32::from(state.node.gpus) * u32::from(WHOLE_GPU)].map(f64::from)
 }
 
-/// The most that any node has of each.
+/// Returns the largest capacity of any node, for each resource.
 fn largest(cluster: &Cluster) -> Amounts {
     cluster
         .nodes()
@@ -27,28 +27,28 @@ fn largest(cluster: &Cluster) -> Amounts {
         .fold([0.0; 3], |most, has| std::array::from_fn(|of| has[of].max(most[of])))
 }
 
-/// Shares of `whole`; none of what there is not.
+/// Returns `amounts` as shares of `whole`; 0 for an absent resource.
 fn shares(amounts: Amounts, whole: Amounts) -> Amounts {
     std::array::from_fn(|of| if whole[of] > 0.0 { amounts[of] / whole[of] } else { 0.0 })
 }
 
-/// The sum that the simulator of Weng et al. scores by, which knows no memory, as kube-scheduler wants its scores: in
-/// whole numbers from 0 to 100, of which lower sums get higher ones.
+/// Returns the score of the simulator of Weng et al., which ignores memory. It is a kube-scheduler score, an
+/// integer from 0 to 100, and is higher for lower sums.
 fn released(sums: Amounts) -> f64 {
     (100.0 * (1.0 - (sums[0] + sums[2]) / 2.0)).floor()
 }
 
-/// Best fit: the node that the pod leaves least free on, as the sum over all resources, each as a share of the largest
-/// node's.
+/// Best fit: chooses the node with the least left free after placing the pod, summed over all resources as
+/// shares of the largest node's capacity.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct BestFit {
     is_released: bool,
 }
 
 impl BestFit {
-    /// As Weng et al. have compared with («Beware of Fragmentation», USENIX ATC 2023; `best_fit_score.go` in
-    /// hkust-adsl/kubernetes-scheduler-simulator, 5b6b304): memory does not count, and of the many nodes that are equal
-    /// when scores are whole numbers the first is taken.
+    /// Creates the variant that Weng et al. compared with («Beware of Fragmentation», USENIX ATC 2023;
+    /// `best_fit_score.go` in hkust-adsl/kubernetes-scheduler-simulator, 5b6b304). Memory is ignored, scores
+    /// are integers, and the first node wins the frequent ties.
     #[must_use]
     pub const fn released() -> Self {
         Self { is_released: true }
@@ -70,18 +70,19 @@ impl Policy for BestFit {
     }
 }
 
-/// Dot product: the node whose free resources go best with what the pod asks for, both as shares of what the node has
-/// (Panigrahy et al., «Heuristics for vector bin packing», 2011; Grandl et al., «Multi-resource packing for cluster
-/// schedulers», which is Tetris, SIGCOMM 2014). Tetris also chooses which task comes next; here they come in an order.
+/// Dot product: chooses the node whose free resources best align with the pod's requests, both as shares of
+/// the node's capacity (Panigrahy et al., «Heuristics for vector bin packing», 2011; Tetris: Grandl et al.,
+/// «Multi-resource packing for cluster schedulers», SIGCOMM 2014). Tetris also chooses the next task; here
+/// the order is fixed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DotProduct {
     is_released: bool,
 }
 
 impl DotProduct {
-    /// As Weng et al. have compared with (`dot_product_score.go`, 29a1e4c, as `generate_run_scripts.py` runs it): the
-    /// lowest product wins, which prefers full nodes; shares are of the largest node's, and the rest is as in
-    /// [`BestFit::released`].
+    /// Creates the variant that Weng et al. compared with (`dot_product_score.go`, 29a1e4c, as run by
+    /// `generate_run_scripts.py`). The lowest product wins, which prefers full nodes. Shares are relative to
+    /// the largest node, and the rest is as in [`BestFit::released`].
     #[must_use]
     pub const fn released() -> Self {
         Self { is_released: true }

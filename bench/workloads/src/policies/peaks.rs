@@ -5,33 +5,33 @@ use super::{Cluster, Place, Pod, Policy, tightest};
 /// Power of a node as k0 + k1 · e^(k2 · utilisation), with the utilisation in per cent and k0 and k1 in watts.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct PowerModel {
-    /// What does not depend on its load. It has no part in any choice.
+    /// The constant term. It does not affect any choice.
     pub k0: f64,
-    /// How high the part that does is.
+    /// The scale of the load-dependent term.
     pub k1: f64,
-    /// How steep it is.
+    /// The steepness of the load-dependent term.
     pub k2: f64,
 }
 
 impl PowerModel {
-    /// Power at a utilisation in per cent, in watts.
+    /// Returns the power in watts at a utilisation in per cent.
     #[must_use]
     pub fn power(&self, utilisation: f64) -> f64 {
         self.k0 + self.k1 * (self.k2 * utilisation).exp()
     }
 
-    /// How much more it is at one utilisation than at another.
+    /// Returns the increase in power from one utilisation to another.
     #[must_use]
     pub fn rise(&self, from: f64, to: f64) -> f64 {
         self.k1 * ((self.k2 * to).exp() - (self.k2 * from).exp())
     }
 }
 
-/// The node whose power rises least by the pod, by the model of each node (`pkg/trimaran/peaks/peaks.go` in Kubernetes'
-/// scheduler-plugins, 10d0e80), from the load that was measured to that and what the pod asks for. Where nobody measures,
-/// what pods ask for stands for it. It knows no nodes that sleep.
+/// Chooses the node whose modelled power rises least when the pod's request is added to its measured load
+/// (`pkg/trimaran/peaks/peaks.go` in Kubernetes' scheduler-plugins, 10d0e80). Without measurements, requests
+/// are used as the load. Sleeping nodes are not modelled.
 ///
-/// The plugin rounds its scores to a hundredth of the widest difference, which changes little and is left out.
+/// The plugin rounds scores to a hundredth of the widest difference. That changes little and is omitted here.
 #[derive(Debug, Clone)]
 pub struct Peaks {
     models: Vec<PowerModel>,
@@ -39,8 +39,8 @@ pub struct Peaks {
 }
 
 impl Peaks {
-    /// With a model for each node, in the order of their numbers. Nodes without one seem to draw nothing, as in the
-    /// plugin.
+    /// Creates the policy with a model for each node, in id order. As in the plugin, nodes without a model
+    /// appear to draw no power.
     #[must_use]
     pub const fn new(models: Vec<PowerModel>) -> Self {
         Self { models, loads: Vec::new() }
@@ -59,7 +59,7 @@ impl Policy for Peaks {
             let model = self.models.get(node.index()).copied().unwrap_or_default();
             (model.rise(100.0 * load, 100.0 * (load + more)), node)
         });
-        // The first among equals.
+        // The first node wins a tie.
         let best = rises.min_by(|one, other| one.0.total_cmp(&other.0));
         tightest(cluster, pod, best?.1)
     }

@@ -1,8 +1,8 @@
-//! Policies that look at a few nodes only, taken at random.
+//! Policies that consider only a small random sample of nodes.
 
 use super::{Cluster, NodeId, Place, Pod, Policy, State, tightest};
 
-/// Up to `count` nodes with room, at random and in random order.
+/// Returns up to `count` random nodes with room, in random order.
 fn sample(cluster: &Cluster, pod: &Pod, count: usize, random: &mut fastrand::Rng) -> Vec<NodeId> {
     let mut open: Vec<_> = cluster.open(pod).map(|(node, _)| node).collect();
     let count = count.min(open.len());
@@ -14,26 +14,26 @@ fn sample(cluster: &Cluster, pod: &Pod, count: usize, random: &mut fastrand::Rng
     open
 }
 
-/// How full a node is: the largest share in use of any of its resources.
+/// Returns a node's load: the largest used share of any resource.
 fn load(state: &State) -> f64 {
     state.in_use().into_iter().fold(0.0, f64::max)
 }
 
-/// The least loaded of some nodes; the first among equals.
+/// Returns the least loaded of some nodes. The first wins a tie.
 fn least_loaded(cluster: &Cluster, nodes: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
     let loads = nodes.into_iter().map(|node| (load(&cluster.nodes()[node.index()]), node));
     loads.min_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, node)| node)
 }
 
-/// The power of two choices: asks two nodes how loaded they are, and takes the better one (Mitzenmacher, «The power of
-/// two choices in randomized load balancing», IEEE TPDS 2001). Nodes without room are not asked.
+/// The power of two choices: probes two nodes and takes the less loaded one (Mitzenmacher, «The power of two
+/// choices in randomized load balancing», IEEE TPDS 2001). Nodes without room are not probed.
 #[derive(Debug, Clone)]
 pub struct TwoChoices {
     random: fastrand::Rng,
 }
 
 impl TwoChoices {
-    /// With a seed for the choice of nodes.
+    /// Creates the policy with a seed for the choice of nodes.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { random: fastrand::Rng::with_seed(seed) }
@@ -51,26 +51,26 @@ impl Policy for TwoChoices {
     }
 }
 
-/// Batch sampling: the tasks of a job share their probes, twice as many as there are tasks, and go to the least loaded
-/// of these nodes, one to each (Ousterhout et al., «Sparrow: distributed, low latency scheduling», SOSP 2013;
+/// Batch sampling: a job probes twice as many nodes as it has tasks, and its tasks go to the least loaded of
+/// them, one to each (Ousterhout et al., «Sparrow: distributed, low latency scheduling», SOSP 2013;
 /// `UnconstrainedTaskPlacer.java` in radlab/sparrow, 0fe29e1).
 ///
-/// As many pods that follow each other are a job. There are no queues: if no node that was asked has room, two others
-/// are asked that have.
+/// A job is a fixed number of consecutive pods. There are no queues: if no probed node has room, two other
+/// nodes with room are probed.
 #[derive(Debug, Clone)]
 pub struct Sparrow {
     random: fastrand::Rng,
     tasks: usize,
     left: usize,
-    /// Nodes that were asked and have no task of the job yet.
+    /// Probed nodes that have no task of the current job yet.
     probed: Vec<NodeId>,
 }
 
 impl Sparrow {
-    /// Probes for each task.
+    /// Probes per task.
     const RATIO: usize = 2;
 
-    /// With jobs of so many `tasks`, and a seed for the choice of nodes.
+    /// Creates the policy for jobs of `tasks` pods, with a seed for the choice of nodes.
     #[must_use]
     pub fn new(tasks: usize, seed: u64) -> Self {
         Self { random: fastrand::Rng::with_seed(seed), tasks: tasks.max(1), left: 0, probed: Vec::new() }
@@ -98,10 +98,10 @@ impl Policy for Sparrow {
     }
 }
 
-/// Nomad's bin packing: of a few random nodes with room, the one with the highest 20 − (10^free processor + 10^free
-/// memory), both as shares of the node with the pod on it (`ScoreFitBinPack` in `nomad/structs/funcs.go`, after
-/// Google's best fit v3; `scheduler/feasible/stack.go`, 03d1848). Nomad also keeps copies of a service apart, of which
-/// nothing is known here.
+/// Nomad's bin packing: among a few random nodes with room, chooses the highest 20 − (10^free CPU + 10^free
+/// memory), both as shares of the node after placing the pod (`ScoreFitBinPack` in `nomad/structs/funcs.go`,
+/// after Google's best fit v3; `scheduler/feasible/stack.go`, 03d1848). Nomad's anti-affinity between copies
+/// of a service is not modelled.
 #[derive(Debug, Clone)]
 pub struct Nomad {
     random: fastrand::Rng,
@@ -109,13 +109,13 @@ pub struct Nomad {
 }
 
 impl Nomad {
-    /// For batch jobs, where it looks at two nodes.
+    /// Creates the batch scheduler, which scores two nodes.
     #[must_use]
     pub fn batch(seed: u64) -> Self {
         Self { random: fastrand::Rng::with_seed(seed), is_batch: true }
     }
 
-    /// For services, where it looks at as many as the binary logarithm of all nodes, and two at least.
+    /// Creates the service scheduler, which scores log2 of the number of nodes, and at least two.
     #[must_use]
     pub fn service(seed: u64) -> Self {
         Self { random: fastrand::Rng::with_seed(seed), is_batch: false }
@@ -139,7 +139,7 @@ impl Policy for Nomad {
         let looks = if self.is_batch { 2 } else { (all.next_power_of_two().ilog2() as usize).max(2) };
         let nodes = sample(cluster, pod, looks, &mut self.random).into_iter();
         let scores = nodes.map(|node| (Self::score(&cluster.nodes()[node.index()], pod), node));
-        // The first among equals, as all its iterators do.
+        // The first node wins a tie, as in all of Nomad's iterators.
         let best = scores.reduce(|best, next| if next.0 > best.0 { next } else { best });
         tightest(cluster, pod, best?.1)
     }

@@ -30,7 +30,7 @@ fn all(pods: &[Pod]) -> Vec<Box<dyn Policy>> {
     ]
 }
 
-/// Pods of all sizes, and of a seed.
+/// Returns random pods of all sizes for a seed.
 fn pods(count: usize, seed: u64) -> Vec<Pod> {
     let mut random = fastrand::Rng::with_seed(seed);
     let kinds = [pod(4, 0, 0), pod(8, 1, 300), pod(4, 1, 500), pod(8, 1, 1000), pod(32, 4, 1000)];
@@ -90,7 +90,7 @@ fn place_without_room_is_refused() {
     assert!(place(pod(1, 1, 600), 0b10));
 }
 
-/// Where each policy puts a pod on two nodes, of which the second is in use already.
+/// Returns the node that a policy chooses out of two, of which the second is already in use.
 fn choice(policy: &mut dyn Policy, pod: &Pod) -> u32 {
     let mut cluster = Cluster::new([node(64, 4), node(64, 4)]);
     let there = Pod { cpu: 32_000, memory: 64_000, gpus: 2, gpu_share: 1000 };
@@ -127,7 +127,8 @@ fn kube_scheduler_scores_in_whole_numbers_and_only_what_a_pod_asks_for() {
     let state = State::new(Node { cpu: 1000, memory: 1000, gpus: 1 });
     let uses = |cpu, memory| Pod { cpu, memory, ..Pod::default() };
     let least = KubeScheduler::with_gpus(Scorer::LeastAllocated, 1);
-    // 33.6 and 50.6 are free: (33 + 50) / 2, and not 42.1. The GPU that it leaves alone does not count.
+    // 33.6 % and 50.6 % are free, so the score is (33 + 50) / 2, not 42.1. The GPU that the pod does not
+    // request is ignored.
     assert_eq!(least.score(&state, &uses(664, 494)), 41);
     assert_eq!(least.score(&state, &Pod { gpus: 1, gpu_share: 1000, ..uses(664, 494) }), 27);
     let balanced = KubeScheduler::new(Scorer::BalancedAllocation, 1);
@@ -147,7 +148,8 @@ fn packing_looks_at_memory_too() {
 #[test]
 fn sparrow_gives_each_node_that_it_has_asked_one_task_of_a_job() {
     let mut cluster = Cluster::new([node(64, 0); 10]);
-    // All but the first two are full but for one task: whoever looks at loads alone would use these again and again.
+    // All nodes but the first two have room for only one task. A policy that used only loads would pick the
+    // first two every time.
     for at in 2..10 {
         cluster.place(&pod(60, 0, 0), Place { node: NodeId(at), gpus: 0 }).unwrap();
     }
@@ -180,10 +182,10 @@ fn peaks_takes_the_node_whose_power_rises_least() {
     let cluster = Cluster::new([node(64, 0), node(64, 0)]);
     let chosen = Peaks::new(vec![steep, flat]).choose(&cluster, &pod).unwrap();
     assert_eq!(chosen.node, NodeId(1));
-    // A curve that flattens, as Kepler has measured, draws pods to nodes in use.
+    // A flattening curve, as Kepler has measured, attracts pods to nodes in use.
     let flattens = PowerModel { k0: 300.0, k1: -200.0, k2: -0.03 };
     assert_eq!(choice(&mut Peaks::new(vec![flattens; 2]), &pod), 1);
-    // Pods there may use less than they ask for: then the other one is as good, and comes first.
+    // If the running pods use less than they request, the nodes are equal and the first one wins.
     let mut measures = Peaks::new(vec![flattens; 2]);
     measures.measure(&[0.1, 0.1]);
     assert_eq!(choice(&mut measures, &pod), 0);
@@ -194,12 +196,12 @@ fn peaks_takes_the_node_whose_power_rises_least() {
 fn fragment_is_what_a_pod_of_the_mix_cannot_use() {
     let mix = Mix::of(&[pod(8, 1, 500), pod(8, 1, 1000)]);
     let state = State::new(node(16, 2)).with(&pod(4, 1, 600), 0b01);
-    // 400 and 1000 are free: both kinds can use the second only.
+    // 400 and 1000 are free. Both kinds can use only the second GPU.
     assert!((mix.fragment(&state) - 400.0).abs() < 1e-9);
-    // Then half of the second is left: 400 + 500, of which the first kind can use 500 and the second nothing.
+    // Now 400 and 500 are free. The first kind can use the 500, and the second kind nothing.
     let state = state.with(&pod(4, 1, 500), 0b10);
     assert!((mix.fragment(&state) - (400.0 + 900.0) / 2.0).abs() < 1e-9);
-    // No processor left: all is a fragment.
+    // With no CPU left, all free GPU capacity is fragmented.
     assert!((mix.fragment(&state.with(&pod(4, 0, 0), 0)) - 900.0).abs() < 1e-9);
 }
 
@@ -218,7 +220,7 @@ fn watts_wakes_a_good_node_rather_than_filling_a_bad_one_that_is_awake() {
     let curve = |idle, full| Curve { idle, full, bend: 1.0 };
     let (bad, good) = (curve(100.0, 400.0), curve(50.0, 150.0));
     assert_eq!(choice(&mut Watts::new(vec![good, bad]), &pod(8, 0, 0)), 0);
-    // Of equals, the one that is awake.
+    // Among equal nodes, the one that is awake wins.
     assert_eq!(choice(&mut Watts::new(vec![good; 2]), &pod(8, 0, 0)), 1);
 }
 

@@ -1,41 +1,42 @@
-//! Our own policy for energy: pods go where work takes least power, and a few of them move so that nodes can sleep.
+//! CODECO's policy for energy: places pods where their work takes the least power, and moves a few so that
+//! nodes can sleep.
 
 use std::collections::BTreeSet;
 
 use super::{Cluster, NodeId, Place, Pod, Policy, PowerModel, State, tightest};
 
-/// What pods use of what they ask for, as a rule.
+/// The typical CPU load of a node, as a share of its capacity.
 const USED: f64 = 0.5;
-/// What a pod must cost less elsewhere for it to move although its node stays awake.
+/// The relative saving required to move a pod whose node stays awake.
 const WORTH: f64 = 0.1;
 
-/// Pods by number, and where they go.
+/// Moves, each as the index of a pod and its new place.
 type Moves = Vec<(usize, Place)>;
 
-/// Power of a node by the share of its processor in use: idle + (full − idle) · load^bend, in watts. Asleep it draws
-/// none.
+/// The power of a node by CPU load: idle + (full − idle) · load^bend, in watts. A sleeping node draws
+/// nothing.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Curve {
-    /// Awake without load.
+    /// Power when awake without load.
     pub idle: f64,
-    /// At full load.
+    /// Power at full load.
     pub full: f64,
-    /// 1 for a straight line; below, power rises early.
+    /// The exponent: 1 for a straight line; below 1, power rises early.
     pub bend: f64,
 }
 
 impl Curve {
-    /// Power at a load from 0 to 1.
+    /// Returns the power at a load from 0 to 1.
     #[must_use]
     pub fn power(&self, load: f64) -> f64 {
         self.idle + (self.full - self.idle) * load.clamp(0.0, 1.0).powf(self.bend)
     }
 
-    /// The same as Peaks knows it: right when idle, at half and at full load.
+    /// Fits a Peaks model to the curve. It is exact at idle, half load and full load.
     #[must_use]
     pub fn model(&self) -> PowerModel {
         let half = self.power(0.5);
-        // A line has no exponent; one that is as good as straight does.
+        // An exponential cannot fit a straight line, so use a nearly straight curve.
         let ratio = (self.full - half) / (half - self.idle);
         let ratio = if (ratio - 1.0).abs() < 1e-3 { 1.001 } else { ratio };
         let k1 = (half - self.idle) / (ratio - 1.0);
@@ -43,37 +44,37 @@ impl Curve {
     }
 }
 
-/// Places a pod on the node that needs least power for its work when it is used as nodes are: what the node draws then,
-/// times the share of it that the pod takes. So what it draws when idle is paid by all its pods, not by the one that
-/// wakes it, and the best nodes fill first. With a budget of moves it empties nodes that draw more than their pods add
-/// elsewhere.
+/// Places a pod on the node that needs the least power for its work at typical load: the node's power at that
+/// load, times the pod's share of the node. Idle power is thus shared among all pods instead of being charged
+/// to the one that wakes the node, and the most efficient nodes fill first. With a budget of moves, the
+/// policy also empties nodes that draw more than their pods would add elsewhere.
 ///
-/// Peaks, and whoever counts only how much power rises now, takes a bad node that is awake before a good one that
-/// sleeps.
+/// In contrast, Peaks and other policies that count only the immediate rise in power prefer an inefficient
+/// node that is awake to an efficient one that sleeps.
 #[derive(Debug, Clone)]
 pub struct Watts {
     curves: Vec<Curve>,
     moves: bool,
-    /// Whether nodes without pods draw what they do when idle.
+    /// True if nodes without pods draw their idle power.
     are_awake: bool,
 }
 
 impl Watts {
-    /// With the curve of each node, in the order of their numbers. Nodes without one are not used.
+    /// Creates the policy with the curve of each node, in id order. Nodes without a curve are not used.
     #[must_use]
     pub const fn new(curves: Vec<Curve>) -> Self {
         Self { curves, moves: false, are_awake: false }
     }
 
-    /// The same, and it moves pods.
+    /// Like `new`, but the policy also moves pods.
     #[must_use]
     pub const fn moving(curves: Vec<Curve>) -> Self {
         Self { curves, moves: true, are_awake: false }
     }
 
-    /// The same where nodes never sleep. What they draw when idle is lost anyway, so a pod is charged with how much power
-    /// rises, by the models that Peaks has, and none moves. The curves themselves mislead who places one pod at a time:
-    /// where they bend, the first one on a node seems to cost nothing, or very much.
+    /// Adapts the policy to nodes that never sleep. Idle power is spent anyway, so a pod is charged the rise
+    /// in power according to the Peaks models, and no pod moves. The raw curves would mislead a greedy
+    /// policy: where they bend, the first pod on a node appears either free or very expensive.
     #[must_use]
     pub const fn awake(mut self) -> Self {
         self.are_awake = true;
@@ -87,7 +88,7 @@ impl Watts {
         }
     }
 
-    /// Power that a pod is charged with on a node, in watts.
+    /// Returns the power that a pod is charged on a node, in watts.
     fn charge(&self, node: NodeId, state: &State, pod: &Pod) -> f64 {
         let share = f64::from(pod.cpu) / f64::from(state.node.cpu.max(1));
         self.curves.get(node.index()).map_or(f64::INFINITY, |curve| {
@@ -99,7 +100,7 @@ impl Watts {
         })
     }
 
-    /// The cheapest node with room that `may` have the pod, and of equals one that is awake.
+    /// Returns the cheapest node with room that the filter `may` allows. On a tie, a node that is awake wins.
     fn cheapest(
         &self,
         cluster: &Cluster,
@@ -113,8 +114,8 @@ impl Watts {
         ranks.reduce(|best, next| if next.0 < best.0 { next } else { best })
     }
 
-    /// Watts saved by moving all pods of a node to others that are awake, and where they go. Nothing if they do not
-    /// fit.
+    /// Returns the watts saved by moving all pods of a node to other awake nodes, and the moves. Returns
+    /// `None` if the pods do not fit.
     fn empty(
         &self,
         cluster: &Cluster,
@@ -136,7 +137,7 @@ impl Watts {
         Some((saved, moves))
     }
 
-    /// Moves single pods to much better nodes that are awake, those first that gain most, as long as the budget lasts.
+    /// Moves single pods to much better awake nodes, largest gain first, within the budget.
     fn improve(
         &self,
         cluster: &mut Cluster,
@@ -161,7 +162,7 @@ impl Watts {
                 return;
             }
             let (pod, old) = running[number];
-            // Others may have taken the room since.
+            // Earlier moves may have taken the room.
             let Some((_, node)) = better(cluster, &pod, &old) else { continue };
             let Some(place) = tightest(cluster, &pod, node) else { continue };
             cluster.remove(&pod, old);
@@ -173,14 +174,14 @@ impl Watts {
     }
 }
 
-/// What speaks against a node: the first of these that differs decides.
+/// The sort key of a node, compared field by field. Lower is better.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 struct Rank {
     charge: f64,
     sleeps: bool,
 }
 
-/// Share of a node's processor that is asked for.
+/// Returns the requested share of a node's CPU.
 fn load(state: &State) -> f64 {
     state.in_use()[0]
 }
@@ -200,7 +201,7 @@ impl Policy for Watts {
             return Vec::new();
         }
         let (mut cluster, mut all) = (cluster.clone(), Vec::new());
-        // Each node at most once: what has been emptied stays so, and no pod moves twice.
+        // Touch each node at most once, so that an emptied node stays empty and no pod moves twice.
         let mut touched = BTreeSet::new();
         while all.len() < budget {
             let mut best: Option<(f64, NodeId, Moves)> = None;

@@ -1,33 +1,33 @@
-//! The files of the challenge: whole numbers, separated by white space.
+//! Reads and writes the challenge's files, which are integers separated by white space.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use codeco_solver::{Balance, Node, Problem, Replica, Resource, Service};
 
-/// A file that cannot be read, and what was expected in it.
+/// An error in reading or writing a file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The file itself.
+    /// The file cannot be accessed.
     #[error("{}: {error}", .path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         error: std::io::Error,
     },
-    /// A number in it.
+    /// A number in the file is missing or invalid.
     #[error("{}, line {line}: {what}: expected {expected}, found {found}", .path.display())]
     Number {
         /// The file.
         path: PathBuf,
-        /// Counted from 1.
+        /// The line number, from 1.
         line: usize,
-        /// What the number stands for.
+        /// The meaning of the number.
         what: String,
-        /// What would be right.
+        /// The content expected.
         expected: String,
-        /// What is there.
+        /// The content found.
         found: String,
     },
 }
@@ -35,7 +35,7 @@ pub enum FileError {
 /// Reads a model.
 ///
 /// # Errors
-/// If the file cannot be read, or is not a model: the first number that is wrong.
+/// Fails if the file cannot be read or is not a model. The error names the first invalid number.
 pub fn read_model(path: &Path) -> Result<Problem, FileError> {
     let text = read(path)?;
     let mut numbers = Numbers::new(path, &text);
@@ -88,7 +88,7 @@ pub fn read_model(path: &Path) -> Result<Problem, FileError> {
 /// Reads an assignment: the machine of each process of `problem`.
 ///
 /// # Errors
-/// If the file cannot be read, or is not one.
+/// Fails if the file cannot be read or is not an assignment.
 pub fn read_assignment(path: &Path, problem: &Problem) -> Result<Vec<u32>, FileError> {
     let text = read(path)?;
     let mut numbers = Numbers::new(path, &text);
@@ -99,10 +99,10 @@ pub fn read_assignment(path: &Path, problem: &Problem) -> Result<Vec<u32>, FileE
     Ok(assignment)
 }
 
-/// Writes an assignment. Whoever reads the file at any time finds the one before or this one, whole.
+/// Writes an assignment atomically: a reader sees either the old or the new one in full.
 ///
 /// # Errors
-/// If it cannot be written.
+/// Fails if the file cannot be written.
 pub fn write_assignment(path: &Path, assignment: &[u32]) -> Result<(), FileError> {
     let text = assignment.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ") + "\n";
     let io = |error| FileError::Io { path: path.to_owned(), error };
@@ -116,7 +116,7 @@ pub fn write_assignment(path: &Path, assignment: &[u32]) -> Result<(), FileError
     std::fs::rename(&beside, path).map_err(io)
 }
 
-/// Largest model: that of 5,000 machines has 50 MB of distances.
+/// Maximum file size. A model of 5,000 machines has 50 MB of distances.
 const FILE_BYTES_MAX: usize = 1 << 30;
 
 fn read(path: &Path) -> Result<String, FileError> {
@@ -124,7 +124,7 @@ fn read(path: &Path) -> Result<String, FileError> {
         .map_err(|error| FileError::Io { path: path.to_owned(), error })
 }
 
-/// The numbers of a file, one after the other.
+/// A reader for the numbers of a file.
 struct Numbers<'a> {
     path: &'a Path,
     lines: std::iter::Enumerate<std::str::Lines<'a>>,

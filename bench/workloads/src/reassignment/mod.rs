@@ -1,7 +1,7 @@
 //! Google's machine reassignment problem of the ROADEF/EURO challenge 2012, solved by the search that places workloads.
 //!
-//! Instances have no network and no energy, so they are a part of what a fleet asks for; but they are large, public, and
-//! the best heuristics have been tried on them.
+//! The instances have no network and no energy, so they cover only part of a fleet's objective. But they are
+//! large and public, and the best heuristics have been tried on them.
 
 mod files;
 mod solve;

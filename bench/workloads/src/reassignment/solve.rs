@@ -1,4 +1,4 @@
-//! Searches in as many threads as there are cores, for as long as there is time.
+//! Runs parallel searches until a deadline.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,39 +6,41 @@ use std::time::{Duration, Instant};
 
 use codeco_solver::{Problem, Refused, Search};
 
-/// Shares of the time after which searches side by side compare where they have come to: all go on from the placement that
-/// costs least. Earlier they are too warm for that to say where they will end, and later they hardly go anywhere else.
+/// Fractions of the time limit at which the parallel searches synchronise: all continue from the cheapest
+/// placement. Earlier, the temperature is too high for the cost to predict the result; later, the searches
+/// hardly change.
 const MEETINGS: [f64; 5] = [0.5, 0.6, 0.7, 0.8, 0.9];
-/// The time that they have to write theirs down before the others look: nobody waits for anybody.
+/// The fraction of the time limit between publishing a placement and reading the best one. No search waits
+/// for another.
 const MEETING: f64 = 0.002;
 
-/// What a search may take.
+/// Limits of a search.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// When it must be over.
+    /// The time by which the search must end.
     pub deadline: Instant,
-    /// Searches side by side, each with a seed of its own.
+    /// Number of parallel searches, each with its own seed.
     pub threads: usize,
-    /// Of the first search; the others follow.
+    /// The seed from which those of the individual searches are derived.
     pub seed: u64,
 }
 
-/// A placement, and what it costs.
+/// A placement and its cost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// The machine of each process.
     pub assignment: Vec<u32>,
-    /// What it costs.
+    /// The cost of the assignment.
     pub cost: u64,
 }
 
-/// The best placement that searches have brought to each of their meetings.
+/// The best placement published at each synchronisation point.
 type Table = Mutex<[Option<Answer>; MEETINGS.len()]>;
 
-/// Searches until the deadline, or until `stop`.
+/// Searches until the deadline, or until `stop` is set.
 ///
 /// # Errors
-/// If the problem cannot be searched, or `before` is not allowed.
+/// Fails if the problem cannot be searched, or if `before` is infeasible.
 pub fn solve(
     problem: &Arc<Problem>,
     before: &[u32],
@@ -80,12 +82,12 @@ pub fn solve(
     Ok(best.unwrap_or_else(|| unreachable!("there is always a first search")))
 }
 
-/// A search at its meetings.
+/// One search's progress through the synchronisation points.
 struct Guest<'a> {
     table: &'a Table,
-    /// The meeting that it is at, or the next one.
+    /// Index of the current or next synchronisation point.
     next: usize,
-    /// What the placement costs that it has brought there.
+    /// The cost of the placement that this search has published there.
     brought: Option<u64>,
 }
 

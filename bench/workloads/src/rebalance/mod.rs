@@ -1,7 +1,7 @@
-//! Fleets that have drifted: placed well once, as a scheduler does, replica by replica; then services were scaled, some
-//! asked for more than before, and nodes were added, which are still empty.
+//! Generates fleets that have drifted. They were placed well once, replica by replica as a scheduler does.
+//! Then services were scaled, some raised their requests, and nodes were added that are still empty.
 //!
-//! Only the kind of a fleet is made up here, from a seed; what a good placement is, the search must find.
+//! Only the fleet is generated here, from a seed. Finding a good placement is left to the search.
 
 mod scheduler;
 mod services;
@@ -12,27 +12,28 @@ use std::sync::Arc;
 use codeco_solver::{Balance, Problem, Resource};
 use fastrand::Rng;
 
-/// Processor in thousandths of a core, memory in MiB, disk in GiB.
+/// Resource indices. CPU is in millicores, memory in MiB and disk in GiB.
 const CPU: usize = 0;
 const MEMORY: usize = 1;
 const DISK: usize = 2;
-/// Memory that goes with a thousandth of a core.
+/// MiB of memory per millicore.
 const MEMORY_PER_CPU: u32 = 4;
-/// What all replicas ask for, of what all nodes have.
+/// Total requests as a share of total capacity.
 const FILL: f64 = 0.65;
-/// What may be used of a node without cost.
+/// The share of a node that can be used without cost.
 const SAFE: f64 = 0.8;
 
-/// A fleet, and where its replicas are.
+/// A fleet and its placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fleet {
-    /// What is to be placed, and where.
+    /// The replicas, nodes and rules.
     pub problem: Arc<Problem>,
     /// The node of each replica.
     pub placement: Vec<u32>,
 }
 
-/// A fleet with as many replicas and nodes, of different kinds, in zones of clusters. It keeps all rules.
+/// Returns a fleet with the given numbers of replicas and nodes. Nodes are of different kinds, in zones
+/// within clusters. The placement satisfies all rules.
 #[must_use]
 pub fn drifted(replicas: usize, nodes: usize, seed: u64) -> Fleet {
     let mut rng = Rng::with_seed(seed);
@@ -40,7 +41,8 @@ pub fn drifted(replicas: usize, nodes: usize, seed: u64) -> Fleet {
     let problem = Problem {
         distances: sites::distances(&nodes),
         nodes,
-        // A core above what is safe costs as much as 4 GiB of memory do. Disks are slow to be emptied, and only full or not.
+        // One core above the safe capacity costs as much as 4 GiB of memory. Disk is slow to free, and only
+        // its hard capacity matters.
         resources: vec![
             Resource { transient: false, weight: 10 * MEMORY_PER_CPU },
             Resource { transient: false, weight: 10 },

@@ -1,4 +1,4 @@
-//! Places replicas as they come, one by one, and never moves any.
+//! A simple scheduler that places replicas one by one and never moves any.
 // All numbers are positive and far below 2^32.
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
@@ -9,20 +9,20 @@ use fastrand::Rng;
 
 use super::CPU;
 
-/// Nodes that are looked at for a replica before all are.
+/// Number of random nodes tried for a replica before all are scanned.
 const LOOKS: usize = 10;
-/// Of all nodes, one in so many was added only when all had been placed.
+/// One node in this many is added only after all replicas are placed.
 const NEW: usize = 12;
-/// How much more processor a hot replica asks for, at most.
+/// The maximum factor by which a hot replica's CPU request grows.
 const HOTTER: f64 = 4.0;
 
-/// What the replicas of a service have in common.
+/// The properties shared by all replicas of a service.
 pub(super) struct Kind {
     pub(super) demand: [u32; 3],
     pub(super) needs: Option<usize>,
 }
 
-/// The replicas of each service: their nodes, and what they ask for.
+/// The node and requests of each replica, by service.
 type Placed = Vec<Vec<(u32, [u32; 3])>>;
 
 pub(super) struct Scheduler<'a> {
@@ -50,7 +50,7 @@ impl<'a> Scheduler<'a> {
         self.scale(self.placed.len() - 1, replicas);
     }
 
-    /// Adds and removes replicas until there are as many.
+    /// Adds or removes replicas until the service has the given number.
     pub(super) fn scale(&mut self, service: usize, replicas: usize) {
         while self.placed[service].len() > replicas {
             let at = self.rng.usize(..self.placed[service].len());
@@ -66,7 +66,7 @@ impl<'a> Scheduler<'a> {
         let mut demand = self.kinds[service].demand;
         while self.placed[service].len() < replicas {
             let Some(node) = self.node(service, &demand, clusters.as_ref()) else {
-                // Whoever asks for more than there is goes elsewhere, or asks for less.
+                // No node has room: drop the cluster constraint and halve the request.
                 clusters = None;
                 demand = demand.map(|amount| amount / 2);
                 continue;
@@ -78,7 +78,7 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// Its replicas ask for more processor, as far as their nodes have it.
+    /// Raises the CPU requests of a service's replicas, as far as their nodes have room.
     pub(super) fn heat(&mut self, service: usize) {
         let times = 1.0 + self.rng.f64() * (HOTTER - 1.0);
         for (node, demand) in &mut self.placed[service] {
@@ -88,7 +88,7 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// The least used of a few nodes that would do, or else of all.
+    /// Returns the least used feasible node of a random sample, or else of all nodes.
     fn node(&mut self, service: usize, demand: &[u32; 3], clusters: Option<&BTreeSet<u32>>) -> Option<usize> {
         let used = |node: &usize| {
             let (free, node) = (&self.free[*node], &self.nodes[*node]);

@@ -1,4 +1,4 @@
-//! What a fleet runs: applications of a few services each.
+//! Generates the workload of a fleet: applications of a few services each.
 // All numbers are positive and far below 2^32.
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
@@ -10,17 +10,18 @@ use fastrand::Rng;
 use super::scheduler::{Kind, Scheduler};
 use super::{FILL, MEMORY_PER_CPU};
 
-/// Most replicas of a service, of which no two share a node: as a number, and of how many nodes there is one.
+/// Limits on the replicas of a service, no two of which share a node: an absolute maximum, and at most one
+/// per `NODES` nodes.
 const REPLICAS: usize = 200;
 const NODES: usize = 4;
-/// Most services of an application.
+/// Maximum services per application.
 const SERVICES: usize = 6;
-/// Most zones that a service must be in.
+/// Maximum number of zones that a service is required to span.
 const ZONES: usize = 3;
-/// Of all services, one in so many has become hot.
+/// One service in this many has become hot.
 const HOT: usize = 8;
 
-/// A service, with its replicas before and after it was scaled.
+/// A service, with its replica counts before and after scaling.
 struct Plan {
     demand: [f64; 3],
     before: usize,
@@ -28,7 +29,8 @@ struct Plan {
     needs: Option<usize>,
 }
 
-/// Puts services on a problem's nodes: all replicas, and the node of each.
+/// Generates services and places them on a problem's nodes. Returns the completed problem and the node of
+/// each replica.
 pub(super) fn placed(mut problem: Problem, replicas: usize, rng: &mut Rng) -> (Problem, Vec<u32>) {
     let plans = plans(replicas, REPLICAS.min(problem.nodes.len() / NODES).max(1), rng);
     let has = |kind: usize| problem.nodes.iter().map(|node| f64::from(node.capacity[kind])).sum::<f64>();
@@ -51,7 +53,7 @@ pub(super) fn placed(mut problem: Problem, replicas: usize, rng: &mut Rng) -> (P
     };
     let zones = |service| places(service, |problem, node| problem.nodes[node as usize].zone);
     let clusters = |service| places(service, |problem, node| problem.nodes[node as usize].cluster);
-    // Rules that scaling has broken are gone.
+    // Drop the rules that scaling has broken.
     let rules = |(service, plan): (usize, &Plan)| {
         let needs = plan.needs.filter(|needs| clusters(service).is_subset(&clusters(*needs)));
         Service {
@@ -64,7 +66,7 @@ pub(super) fn placed(mut problem: Problem, replicas: usize, rng: &mut Rng) -> (P
     let mut placement = Vec::with_capacity(replicas);
     for (service, replicas) in (0..).zip(&placed) {
         for (node, demand) in replicas {
-            // Images and data are to be copied: as much as its disk holds.
+            // A move copies images and data, so its cost is the replica's disk request.
             problem.replicas.push(Replica {
                 service,
                 demand: demand.to_vec(),
@@ -77,12 +79,12 @@ pub(super) fn placed(mut problem: Problem, replicas: usize, rng: &mut Rng) -> (P
     (problem, placement)
 }
 
-/// Applications, the largest service of each first: the others may need it.
+/// Generates applications. The largest service of each comes first, because the others may depend on it.
 fn plans(replicas: usize, most: usize, rng: &mut Rng) -> Vec<Plan> {
     let mut plans: Vec<Plan> = Vec::new();
     let mut left = replicas;
     while left > 0 {
-        // Many are small, few are large (Pareto's distribution).
+        // Many services are small and few are large (Pareto distribution).
         let one = |rng: &mut Rng| ((1.0 / (1.0 - rng.f64())) as usize).min(most);
         let mut sizes: Vec<usize> = (0..rng.usize(1..=SERVICES)).map(|_| one(rng)).collect();
         sizes.sort_unstable_by(|a, b| b.cmp(a));

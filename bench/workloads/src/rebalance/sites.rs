@@ -1,4 +1,4 @@
-//! Where a fleet runs: clusters of one to four zones, with nodes mostly of one kind in each.
+//! Generates the nodes of a fleet: clusters of one to four zones, each cluster mostly of one kind of node.
 // All numbers are positive and far below 2^32.
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
@@ -7,16 +7,16 @@ use fastrand::Rng;
 
 use super::SAFE;
 
-/// Boxes at the edge, servers, and large servers: processor, memory, disk.
+/// CPU, memory and disk of edge boxes, servers and large servers.
 const KINDS: [[u32; 3]; 3] = [[8_000, 16_384, 250], [32_000, 131_072, 2_000], [96_000, 393_216, 4_000]];
-/// Kinds of ten clusters.
+/// The distribution of node kinds over ten clusters.
 const CLUSTERS: [usize; 10] = [0, 0, 0, 0, 1, 1, 1, 1, 2, 2];
-/// Nodes of a cluster.
+/// Nodes per cluster.
 const NODES: std::ops::RangeInclusive<usize> = 5..=40;
-/// Of how many nodes one is of another kind than its cluster.
+/// One node in this many gets a random kind instead of its cluster's.
 const ODD: usize = 8;
 
-/// What it costs to move something within a zone, a cluster, and the fleet.
+/// The cost of a move within a zone, within a cluster, and between clusters.
 const NEAR: [u32; 3] = [1, 2, 10];
 
 pub(super) fn nodes(number: usize, rng: &mut Rng) -> Vec<Node> {

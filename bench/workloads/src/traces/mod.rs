@@ -1,7 +1,7 @@
-//! Pods and nodes of a real GPU cluster, and what policies make of them.
+//! Replays the pods and nodes of a real GPU cluster against placement policies.
 //!
-//! The files are those of Alibaba's `cluster-trace-gpu-v2023` (1,523 nodes with 6,212 GPUs, some 8,000 pods of which
-//! most share a GPU). They are read from a folder and never kept here.
+//! The files come from Alibaba's `cluster-trace-gpu-v2023` (1,523 nodes with 6,212 GPUs, and about 8,000
+//! pods, most of which share a GPU). They are read from a folder and not stored in the repository.
 
 mod play;
 mod read;

@@ -1,30 +1,31 @@
-//! Plays arrivals to a policy.
+//! Generates pod arrivals from a trace and runs a policy on them.
 
 use super::Trace;
 use crate::policies::{Cluster, Mix, Pod, Policy, WHOLE_GPU};
 
-/// What a policy has made of all pods up to some point.
+/// A policy's results for all pods up to some point.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Figures {
-    /// GPUs asked for, in thousandths of one.
+    /// GPU capacity requested, in thousandths of a GPU.
     pub asked: u64,
-    /// Of these, what could not be placed.
+    /// The part of `asked` that could not be placed.
     pub unplaced: u64,
-    /// Pods that could not be placed, those without GPUs among them.
+    /// Pods that could not be placed, including those without GPUs.
     pub refused: u32,
-    /// Nodes with pods.
+    /// Number of nodes with pods.
     pub nodes: u32,
-    /// Free GPUs that a pod of the trace cannot be expected to use, in thousandths of one ([`Mix::fragment`]).
+    /// Free GPU capacity that a pod of the trace is not expected to be able to use, in thousandths of a GPU
+    /// ([`Mix::fragment`]).
     pub fragment: f64,
 }
 
-/// GPUs of all nodes, in thousandths of one.
+/// Returns the GPU capacity of all nodes, in thousandths of a GPU.
 fn capacity(trace: &Trace) -> u64 {
     trace.nodes.iter().map(|node| u64::from(node.gpus) * u64::from(WHOLE_GPU)).sum()
 }
 
-/// The pods of a trace in random order, with some of them drawn again, or left out, until they ask for `load` per cent
-/// of all GPUs: so Weng et al., «Beware of Fragmentation», USENIX ATC 2023, play them. None of them ends.
+/// Returns the pods of a trace in random order, resampled or thinned until they request `load` per cent of
+/// all GPUs. This follows Weng et al., «Beware of Fragmentation», USENIX ATC 2023. No pod ever ends.
 #[must_use]
 pub fn arrivals(trace: &Trace, load: u64, seed: u64) -> Vec<Pod> {
     let mut random = fastrand::Rng::with_seed(seed);
@@ -43,16 +44,16 @@ pub fn arrivals(trace: &Trace, load: u64, seed: u64) -> Vec<Pod> {
         asked += u64::from(pod.gpu_total());
         pods.push(pod);
     }
-    // Those drawn again come among the others.
+    // Mix the resampled pods in with the others.
     random.shuffle(&mut pods);
     pods
 }
 
-/// Gives each pod to a policy, and tells how things stand when `loads` per cent of all GPUs have been asked for, which
-/// rise.
+/// Offers each pod to a policy. Returns the results at the points where the requests reach each of `loads`,
+/// which are ascending percentages of all GPUs.
 ///
 /// # Panics
-/// If the policy chooses a place where there is no room.
+/// Panics if the policy chooses a place without enough room.
 #[must_use]
 pub fn play(trace: &Trace, pods: &[Pod], policy: &mut dyn Policy, loads: &[u64]) -> Vec<Figures> {
     let mut cluster = Cluster::new(trace.nodes.iter().copied());

@@ -5,10 +5,10 @@ use std::str::FromStr;
 
 use crate::policies::{GPUS_MAX, Node, Pod, WHOLE_GPU};
 
-/// The file with the nodes, which all traces share.
+/// The node list, which all traces share.
 const NODES: &str = "traces/openb_node_list_all_node.csv";
 
-/// Nodes, and pods in the order in which they came.
+/// The nodes of a trace, and its pods in order of arrival.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Trace {
     /// The nodes.
@@ -17,57 +17,58 @@ pub struct Trace {
     pub pods: Vec<Pod>,
 }
 
-/// What is wrong with the text of a file.
+/// An error in the content of a trace file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// The first line does not name a column that is needed.
+    /// The header lacks a required column.
     #[error("there is no column {0}")]
     NoColumn(&'static str),
-    /// A cell is missing or no number in its range.
+    /// A cell is missing, is not a number, or is out of range.
     #[error("line {line}: {column} is {text:?}, which is not a whole number in its range")]
     NoNumber {
-        /// The number of the line, from 1.
+        /// The line number, from 1.
         line: usize,
         /// The column's name.
         column: &'static str,
-        /// What is there.
+        /// The cell's content.
         text: String,
     },
-    /// More GPUs than a node can have, or a share above a whole one or of none or of several.
+    /// The GPU count or share is impossible: too many GPUs, a share above a whole GPU, or a partial share of
+    /// no or several GPUs.
     #[error("line {line}: {count} GPUs with {share} thousandths of each are not possible")]
     Gpus {
-        /// The number of the line, from 1.
+        /// The line number, from 1.
         line: usize,
-        /// How many.
+        /// The number of GPUs.
         count: u8,
         /// The share of each, in thousandths.
         share: u16,
     },
-    /// A pod asks for a model of GPU, which policies know nothing of.
+    /// A pod requests a specific GPU model, which the policies do not support.
     #[error("line {0}: pods that ask for a model of GPU cannot be played")]
     Model(usize),
-    /// There is nothing after the first line.
+    /// The file has no lines after the header.
     #[error("there are no lines after the first")]
     Empty,
 }
 
-/// Why a trace cannot be read.
+/// An error in reading a trace.
 #[derive(Debug, thiserror::Error)]
 pub enum TraceError {
-    /// A file is missing or no text.
+    /// A file is missing or is not text.
     #[error("{}: {source}", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// A file is not as it should be.
+    /// A file's content is invalid.
     #[error("{}: {fault}", path.display())]
     Text {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The error in the content.
         fault: Fault,
     },
 }
@@ -76,7 +77,7 @@ pub enum TraceError {
 /// `cpu100`.
 ///
 /// # Errors
-/// If a file is missing or not as it should be.
+/// Fails if a file is missing or invalid.
 pub fn read(data: &Path, name: &str) -> Result<Trace, TraceError> {
     let pods = format!("traces/openb_pod_list_{name}.csv");
     Ok(Trace { nodes: parse(data.join(NODES), parse_nodes)?, pods: parse(data.join(pods), parse_pods)? })
@@ -91,7 +92,7 @@ fn parse<T>(path: PathBuf, parse: fn(&str) -> Result<Vec<T>, Fault>) -> Result<V
     }
 }
 
-/// The cells of one line. No cell of these files has a comma.
+/// The cells of one line. Cells in these files never contain a comma.
 struct Line<'a> {
     head: &'a [&'a str],
     number: usize,
@@ -122,7 +123,7 @@ fn lines<T>(text: &str, read: impl Fn(&Line<'_>) -> Result<T, Fault>) -> Result<
 /// Reads a list of nodes.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails if the text is not a valid node list.
 pub fn parse_nodes(text: &str) -> Result<Vec<Node>, Fault> {
     lines(text, |line| {
         let gpus = line.number("gpu")?;
@@ -136,7 +137,7 @@ pub fn parse_nodes(text: &str) -> Result<Vec<Node>, Fault> {
 /// Reads a list of pods.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails if the text is not a valid pod list.
 pub fn parse_pods(text: &str) -> Result<Vec<Pod>, Fault> {
     lines(text, |line| {
         let (count, share) = (line.number("num_gpu")?, line.number("gpu_milli")?);

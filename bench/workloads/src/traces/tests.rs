@@ -27,7 +27,7 @@ fn files_that_are_not_as_they_should_be_are_refused_with_the_line() {
     assert!(error.starts_with("/nowhere/traces/openb_node_list_all_node.csv: "), "{error}");
 }
 
-/// Four nodes with two GPUs each, and pods of which a whole one and two halves fill a node.
+/// Returns four nodes with two GPUs each, and three pods (two half GPUs and a whole one) that fill one node.
 fn small() -> Trace {
     let pod = |gpu_share| Pod { cpu: 1000, memory: 1, gpus: 1, gpu_share };
     let nodes = vec![Node { cpu: 64_000, memory: 64, gpus: 2 }; 4];

@@ -1,4 +1,4 @@
-//! An elector, and the lead in it.
+//! Fuzz targets for the elector and the lead inside it.
 
 use codeco_placement::election::elector::{
     ElectionRecord, Elector, ElectorConfig, ElectorInput, ElectorOutput, Written, founding,
@@ -15,7 +15,7 @@ fn config() -> ElectorConfig {
     ElectorConfig::new(lead, 0, 7)
 }
 
-/// From any records.
+/// Recovers an elector from arbitrary records.
 pub(crate) mod recover_elector {
     use super::{BootTime, ElectionRecord, Elector, ElectorInput, Written, config, samples};
     use crate::cores::{extreme_records, records};
@@ -54,7 +54,7 @@ pub(crate) mod recover_elector {
     }
 }
 
-/// A member that votes alone, or none yet, told anything.
+/// Sends arbitrary inputs to an elector that is the sole voter, one of several, or not yet a voter.
 pub(crate) mod play_elector {
     use codeco_placement::election::electorate::{Electorate, Role};
     use codeco_protocol::messages::{Addressee, ControlMessage};

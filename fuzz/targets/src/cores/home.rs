@@ -1,4 +1,4 @@
-//! The home of applications.
+//! Fuzz targets for the home core.
 
 use codeco_placement::home::{ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, HomeRecord};
 use codeco_protocol::ids::MemberId;
@@ -10,7 +10,7 @@ fn config() -> HomeConfig {
     HomeConfig::new(samples::OWN, 7)
 }
 
-/// Clusters that could take something, each led by its own member.
+/// An input that announces clusters with free capacity, each with a different lead.
 fn clusters() -> HomeInput {
     let facts = |(name, lead): (&str, MemberId)| ClusterFacts {
         name: samples::cluster(name),
@@ -28,7 +28,7 @@ fn clusters() -> HomeInput {
     HomeInput::Clusters([("c", samples::OTHER), ("d", MemberId(3)), ("e", MemberId(4))].map(facts).to_vec())
 }
 
-/// From any records.
+/// Recovers a home from arbitrary records.
 pub(crate) mod recover_home {
     use super::{BootTime, Home, HomeInput, HomeRecord, clusters, config, samples};
     use crate::cores::{extreme_records, records};
@@ -65,7 +65,7 @@ pub(crate) mod recover_home {
     }
 }
 
-/// With an application, told anything.
+/// Sends arbitrary inputs to a home that has one application.
 pub(crate) mod play_home {
     use codeco_placement::home::Others;
     use codeco_protocol::messages::{Addressee, ControlMessage};

@@ -1,4 +1,4 @@
-//! A node's ledger.
+//! Fuzz targets for a node's ledger.
 
 use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, LedgerRecord, SLOTS_MAX};
@@ -22,7 +22,7 @@ fn capacity() -> LedgerInput {
     LedgerInput::Capacity { capacity: samples::resources(4_000), foreign: Default::default() }
 }
 
-/// A ledger that was restored, and its compacted journal, mean the same.
+/// Checks that a ledger recovered from its compacted journal is equivalent to the original.
 fn check(ledger: &Ledger) {
     assert!(ledger.entries().count() <= SLOTS_MAX, "replicas are bounded");
     let snapshot = ledger.snapshot();
@@ -31,13 +31,13 @@ fn check(ledger: &Ledger) {
     assert_eq!(again.promised(), ledger_promises(ledger), "no promise is lost by compaction");
 }
 
-/// What a restart keeps: reservations end with it.
+/// The promised resources that survive a restart, which ends all reservations.
 fn ledger_promises(ledger: &Ledger) -> codeco_protocol::resources::Resources {
     let (restarted, _) = Ledger::recover(config(), &ledger.snapshot(), samples::LIFE);
     restarted.promised()
 }
 
-/// From any records.
+/// Recovers a ledger from arbitrary records.
 pub(crate) mod recover_ledger {
     use super::{BootTime, Ledger, LedgerInput, LedgerRecord, capacity, check, config, samples};
     use crate::cores::{extreme_records, records};
@@ -47,7 +47,7 @@ pub(crate) mod recover_ledger {
         let journal = records::<LedgerRecord>(data);
         let (mut ledger, mut out) = Ledger::recover(config(), &journal, samples::LIFE);
         check(&ledger);
-        // Whatever it was told of its size, it goes on.
+        // The ledger must keep working, even if the journal holds absurd resource amounts.
         for input in [LedgerInput::Listed(vec![]), LedgerInput::LeadIs(samples::OTHER), LedgerInput::Tick] {
             ledger.handle(BootTime(1_000), input, &mut out);
         }
@@ -71,7 +71,7 @@ pub(crate) mod recover_ledger {
     }
 }
 
-/// From nothing, told anything.
+/// Sends arbitrary inputs to an empty ledger.
 pub(crate) mod play_ledger {
     use codeco_placement::ledger::{RuntimeFact, Upkeep};
     use codeco_protocol::messages::Addressee;

@@ -1,4 +1,4 @@
-//! One of each control message.
+//! One sample of each control message.
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::election::{ElectionMessage, Position};
@@ -30,7 +30,7 @@ fn held() -> HeldBrief {
     }
 }
 
-/// Of the lead to a node, of nodes to their lead, between lead and home, between homes.
+/// Messages between lead and node, between lead and home, and between homes.
 pub(crate) fn control() -> Vec<ControlMessage> {
     use ControlMessage as M;
     let (lead, own) = (term(1, OTHER), term(1, OWN));
@@ -152,7 +152,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     messages
 }
 
-/// A copy of an application of member 2.
+/// A backup of an application whose home is member 2.
 pub(crate) fn keep(records: Vec<HomeRecord>) -> ControlMessage {
     let records = wire::encode(&AppRecords(records)).unwrap_or_default().into();
     ControlMessage::Keep { app: APP, epoch: epoch(1, OTHER), revision: 3, records }
@@ -186,7 +186,7 @@ fn bid_lines() -> Vec<BidLine> {
     ]
 }
 
-/// Of a candidate or lead (member 2) to a voter, and the other way round.
+/// Messages between a candidate or lead (member 2) and a voter.
 pub(crate) fn election() -> Vec<ElectionMessage> {
     use ElectionMessage as E;
     let theirs = term(1, OTHER);

@@ -1,4 +1,4 @@
-//! Keys and certificates. They are made anew in each process: nobody can seed a key.
+//! Sample keys and certificates. Key generation cannot be seeded, so they differ in each process.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::{OWN, cluster, node};
 /// The trust domain.
 pub(crate) const DOMAIN: &str = "fleet.example";
 
-/// When everything was issued.
+/// Issue time of all samples.
 const NOW: WallTime = WallTime(1_800_000_000_000);
 
 struct Made {
@@ -61,7 +61,7 @@ pub(crate) fn key() -> &'static MemberKey {
     &made().key
 }
 
-/// A member's certificate, that of its cluster's issuer, and the authority's.
+/// A member's certificate, its cluster issuer's certificate, and the CA certificate.
 pub(crate) fn chain() -> Vec<Vec<u8>> {
     made().chain.clone()
 }
@@ -101,7 +101,7 @@ pub(crate) fn renew_replies() -> Vec<RenewReply> {
     vec![RenewReply::Granted(Box::new(grant)), RenewReply::Refused("no".to_owned())]
 }
 
-/// Trust in the one authority of the samples.
+/// A trust store with only the sample CA.
 pub(crate) fn trust() -> Trust {
     let ca = &made().ca;
     Trust::in_authority(ca.trust_domain(), ca.certificate(), ca.key_hash())

@@ -1,4 +1,4 @@
-//! Records of journals: one of each, in an order that could come about.
+//! Sample journal records: one of each kind, in a plausible order.
 
 use codeco_placement::election::elector::{ElectionRecord, Entry, founding};
 use codeco_placement::election::electorate::{Electorate, Role, Voter};
@@ -100,7 +100,7 @@ pub(crate) fn home_records() -> Vec<HomeRecord> {
     ]
 }
 
-/// Of [`home_records`], those that stand for the one application of another home.
+/// The subset of [`home_records`] that describes one application, changed to belong to another home.
 pub(crate) fn app_records() -> Vec<HomeRecord> {
     let others = |record: &HomeRecord| {
         matches!(
@@ -119,7 +119,7 @@ pub(crate) fn app_records() -> Vec<HomeRecord> {
     records
 }
 
-/// A copy that holds a copy, and so on.
+/// Backups nested inside backups, `depth` levels deep.
 pub(crate) fn nested_copies(depth: usize) -> Vec<HomeRecord> {
     (0..depth).fold(app_records()[..1].to_vec(), |inner, _| {
         let records = wire::encode(&AppRecords(inner)).unwrap_or_default().into();

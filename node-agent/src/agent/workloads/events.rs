@@ -1,4 +1,4 @@
-//! The runtime's events, as the ledger and people are told of them.
+//! Translates runtime events into ledger inputs and user-visible events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use super::Workloads;
 use crate::runtime::{RuntimeEvent, RuntimeEventKind};
 
 impl Workloads {
-    /// Passes on what the runtime reports, for as long as it does.
+    /// Forwards runtime events until the channel closes.
     pub(in crate::agent) async fn pump(self: Arc<Self>, mut reports: mpsc::Receiver<RuntimeEvent>) {
         loop {
             let next = self.runs().values().filter_map(|run| run.trial.until).min();
             let wait = next.map_or(Duration::MAX, |until| until.since(boot_now()).to_duration());
             tokio::select! {
-                // An end that has been reported comes before the end of its trial.
+                // Handle a reported exit before the end of that copy's probation.
                 biased;
                 event = reports.recv() => match event {
                     Some(event) => self.pass_on(event).await,
@@ -30,7 +30,7 @@ impl Workloads {
         }
     }
 
-    /// Tells the ledger of the copies that have run for long enough.
+    /// Reports the copies that have passed their probation to the ledger as ready.
     async fn end_trials(&self) {
         let (now, mut passed) = (boot_now(), Vec::new());
         for (replica, run) in self.runs().iter_mut() {
@@ -92,7 +92,7 @@ impl Workloads {
                 );
                 RuntimeFact::Fenced
             }
-            // Proven not to run: the ledger has it started again if it is wanted.
+            // The copy is confirmed not to run. The ledger restarts it if it is still wanted.
             RuntimeEventKind::Lost { message } => {
                 self.tell_of(&replica, EventType::Warning, "Lost", message);
                 self.note(&replica, token, |run| run.pid = None);
@@ -110,9 +110,10 @@ impl Workloads {
                 let left = self.left(&replica, token).await;
                 left.map_or(RuntimeFact::Rejected(message), RuntimeFact::Left)
             }
-            // A stop asked for is told by whoever waits for it, with what was left.
+            // The task that requested the stop reports it, together with the checkpoint.
             RuntimeEventKind::Stopped if self.is_stopping(&replica, token) => return,
-            // An agent before this one has asked: it starts again if it is wanted, as after the end of a lease.
+            // An earlier agent requested the stop. As after lease expiry, the copy restarts if it is still
+            // wanted.
             RuntimeEventKind::Stopped => {
                 self.left_behind(&replica, token).await.map_or(RuntimeFact::Fenced, RuntimeFact::Left)
             }

@@ -1,4 +1,4 @@
-//! Addresses of the services of an application, for its replicas on plain Linux: a file in the form of /etc/hosts.
+//! Service discovery for replicas on plain Linux: one file per application, in the format of /etc/hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
@@ -15,14 +15,14 @@ use codeco_protocol::messages::{HeldPhase, RunPhase};
 
 use super::Workloads;
 
-/// Pause between two looks, while a replica with peers runs.
+/// Refresh interval while a replica with peers is running.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// The lines that were written last, by application.
+/// The most recently written lines, by application.
 pub(super) type Written = BTreeMap<AppUid, String>;
 
 impl Workloads {
-    /// Follows the moves of replicas for as long as the process lives.
+    /// Keeps the hosts files up to date as replicas move. Never returns.
     pub(in crate::agent) async fn keep_hosts(self: Arc<Self>) {
         loop {
             self.has_peers.notified().await;
@@ -32,7 +32,7 @@ impl Workloads {
         }
     }
 
-    /// Brings the files up to date; `false` if none is needed.
+    /// Updates the files. Returns `false` if no application needs one.
     pub(super) async fn write_hosts(&self) -> bool {
         let Some(folder) = self.runtime.hosts_folder() else { return false };
         let mut written = self.hosts.lock().await;
@@ -51,7 +51,8 @@ impl Workloads {
         !lines.is_empty()
     }
 
-    /// A line for each copy that is heard of: those that are ready, or all where none of a service is; this node's first.
+    /// Returns one line per known copy, local copies first. Lists only the ready copies of a service, or all
+    /// if none is ready.
     fn addresses(&self, app: AppUid) -> String {
         let commons = &self.member.commons;
         let own = commons.own_view(boot_now());
@@ -91,7 +92,8 @@ fn write_all(folder: &Path, before: &Written, after: &Written) -> io::Result<()>
     fs::create_dir_all(folder)?;
     let machine = fs::read_to_string("/etc/hosts").unwrap_or_default();
     for (app, lines) in after.iter().filter(|(app, lines)| before.get(app) != Some(lines)) {
-        // In place, because a mount keeps the file and not its name; padded, so that no reader sees a rest of the last text.
+        // Write in place, because a bind mount refers to the inode and not the name. Pad the text, so that no
+        // reader sees the tail of the old content.
         let file =
             File::options().write(true).create(true).truncate(false).open(folder.join(app.to_string()))?;
         let mut text = format!("{machine}\n{lines}").into_bytes();

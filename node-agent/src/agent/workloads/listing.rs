@@ -1,4 +1,4 @@
-//! What a ledger is told at its start: what runs, and what has ended without an agent.
+//! The ledger's startup inputs: the running copies, and those that ended while no agent was running.
 
 use codeco_placement::ledger::{Entry, Ledger, LedgerInput, RuntimeFact};
 use codeco_protocol::checkpoint::Reference;
@@ -12,7 +12,7 @@ use super::Workloads;
 use crate::runtime::{ReplicaPhase, RunningReplica, boot_now};
 
 impl Workloads {
-    /// What the ledger is told at its start: what runs, and how it fares.
+    /// Returns the ledger's startup inputs: the runtime's copies and their states.
     pub(in crate::agent) async fn listed(&self, ledger: &Ledger) -> Result<Vec<LedgerInput>, String> {
         let running = self.runtime.list().await.map_err(|e| e.to_string())?;
         let kept: Vec<&RunningReplica> =
@@ -57,15 +57,16 @@ impl Workloads {
         Ok(inputs)
     }
 
-    /// What a copy has left that was ended in order without this agent's having started it: started again, it would not be told
-    /// its own last words. Of one that this agent starts nothing is taken here: it may run again by now.
+    /// Returns the checkpoint of a copy that stopped gracefully and was not started by this agent. A plain
+    /// restart would not receive that checkpoint. Returns `None` for a copy that this agent starts, because
+    /// it may be running again.
     pub(super) async fn left_behind(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         if self.wanted.gate_of(replica, token).is_some() { None } else { self.left(replica, token).await }
     }
 }
 
-/// The end of the trial of a copy that an earlier agent has started. One that has been restarted may be between two crashes;
-/// the age of a pod is not known.
+/// Returns the end of probation for a copy that an earlier agent started. A copy with restarts may be between
+/// two crashes, so it gets a short new probation. A pod gets none otherwise, because its age is unknown.
 fn trial_end(replica: &RunningReplica, span: Micros, moment: Micros) -> Option<BootTime> {
     let now = boot_now();
     let until = if replica.restarts > 0 {
@@ -76,7 +77,7 @@ fn trial_end(replica: &RunningReplica, span: Micros, moment: Micros) -> Option<B
     until.filter(|until| *until > now)
 }
 
-/// Copies that may run once only, and would be started with the next lease.
+/// Returns the fenced copies that would start with the next lease.
 fn waiting_heirs(ledger: &Ledger) -> Vec<(ReplicaId, Token)> {
     let waits = |entry: &Entry| {
         let spec = entry.spec.as_ref().filter(|_| entry.run == RunPhase::Waiting);

@@ -1,34 +1,34 @@
-//! A copy counts as ready only when it has run well for a while: a program that ends soon after its start must not pass for
-//! one that serves, or a change would end healthy copies for it.
+//! Probation: a copy counts as ready only after it has run healthily for a while. Otherwise a program that
+//! exits soon after starting would pass as ready, and a rollout would stop healthy copies in its favour.
 
 use codeco_protocol::units::{BootTime, Micros};
 
 use crate::runtime::{Exit, RuntimeEventKind};
 
-/// A life shorter than this must be outlived by the next one.
+/// After a run shorter than this, the next probation is extended by that run's length.
 const SHORT_LIFE: Micros = Micros::from_secs(10);
 
-/// The trial of one copy.
+/// The probation of one copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::agent) struct Trial {
-    /// Its length for a copy that has not failed before.
+    /// Length of probation for a copy that has not failed before.
     pub(super) span: Micros,
-    /// The last life, if that was short.
+    /// Length of the previous run, if it was short.
     outlive: Micros,
     running_since: Option<BootTime>,
-    /// Its end, while it is under way.
+    /// End of the probation, while it is in progress.
     pub(super) until: Option<BootTime>,
 }
 
 impl Trial {
-    /// Takes an event of the copy's runtime.
+    /// Handles a runtime event of the copy.
     pub(super) fn hear(&mut self, now: BootTime, event: &RuntimeEventKind) {
         use RuntimeEventKind as E;
         match event {
             E::Ready => self.begin(now),
-            // One container of a job may be done while the others work on.
+            // One container of a job may finish while the others keep running.
             E::Exited { exit: Exit::Code(0), .. } => {}
-            // The copy is not to blame for such an end.
+            // These stops are not the copy's fault, so reset the penalty.
             E::LeaseExpired | E::Lost { .. } | E::Stopped | E::Leaving { .. } => {
                 *self = Self { span: self.span, ..Self::default() };
             }
@@ -36,13 +36,13 @@ impl Trial {
         }
     }
 
-    /// The runtime says that the copy runs, and that its probes pass.
+    /// Starts the probation: the copy is running and its probes pass.
     fn begin(&mut self, now: BootTime) {
         let since = *self.running_since.get_or_insert(now);
         self.until = Some(if self.span == Micros::ZERO { now } else { since + self.span + self.outlive });
     }
 
-    /// The copy does not serve.
+    /// Aborts the probation: the copy is no longer ready.
     fn interrupt(&mut self, now: BootTime) {
         if let Some(since) = self.running_since.take() {
             self.outlive = Some(now.since(since)).filter(|life| *life < SHORT_LIFE).unwrap_or_default();
@@ -50,7 +50,7 @@ impl Trial {
         self.until = None;
     }
 
-    /// `true` once, when the trial is passed.
+    /// Returns `true` exactly once, when the probation has been passed.
     pub(super) fn passes(&mut self, now: BootTime) -> bool {
         self.until.take_if(|until| *until <= now).is_some()
     }

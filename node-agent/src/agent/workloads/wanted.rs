@@ -1,8 +1,8 @@
-//! What the ledger wants to run, and the order between starts and stops.
+//! The copies that the ledger wants to run, and the ordering of their starts and stops.
 //!
-//! A start may be tried again and again, and there may be several of one copy: a ledger orders another one as soon as it hears
-//! that the copy does not run, also while the one before is under way. None of them may come after the order to stop, or the
-//! copy would run although its node has told everybody that it never will.
+//! A start may be retried many times, and one copy may have several starts in progress: the ledger orders a
+//! new start as soon as it learns that the copy is not running. No start may follow the stop order, or the
+//! copy would run after its node has declared that it never will.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 
-/// Held by whoever starts a copy. All starts of one copy share it.
+/// Lock held while starting a copy. All starts of one copy share it.
 pub(super) type Gate = Arc<tokio::sync::Mutex<()>>;
 
-/// See the module.
+/// The wanted copies, each with its token and start gate.
 #[derive(Debug, Default)]
 pub(super) struct Wanted(Mutex<BTreeMap<ReplicaId, (Token, Gate)>>);
 
@@ -22,7 +22,7 @@ impl Wanted {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that a copy is wanted, before anything that is said later of it.
+    /// Marks a copy as wanted. Call before handling any later order for it.
     pub(super) fn add(&self, replica: &ReplicaId, token: Token) {
         let mut all = self.all();
         if all.get(replica).is_none_or(|(known, _)| *known != token) {
@@ -30,12 +30,14 @@ impl Wanted {
         }
     }
 
-    /// The gate of a copy that is still wanted: to be asked for again once it is held.
+    /// Returns the gate of a copy that is still wanted. Call again after locking the gate, because a stop may
+    /// have come in between.
     pub(super) fn gate_of(&self, replica: &ReplicaId, token: Token) -> Option<Gate> {
         self.all().get(replica).filter(|(known, _)| *known == token).map(|(_, gate)| Arc::clone(gate))
     }
 
-    /// Notes that what runs under `token`, or an older one, is not wanted any more. Whoever stops it has to wait at its gate.
+    /// Marks the copy with `token`, or an older one, as no longer wanted. The caller must lock the returned
+    /// gate before stopping the copy.
     pub(super) fn remove(&self, replica: &ReplicaId, token: Token) -> Option<Gate> {
         let mut all = self.all();
         all.get(replica)
@@ -63,7 +65,7 @@ mod tests {
         wanted.add(&replica, token(1));
         let first = wanted.gate_of(&replica, token(1)).unwrap();
         let under_way = first.lock().await;
-        // The ledger has heard that it does not run.
+        // The ledger learns that the copy is not running, and orders a second start.
         wanted.add(&replica, token(1));
         let second = wanted.gate_of(&replica, token(1)).unwrap();
         assert!(second.try_lock().is_err(), "one start at a time");

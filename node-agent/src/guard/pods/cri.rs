@@ -1,4 +1,5 @@
-//! A client of the container runtime interface (CRI), `runtime.v1`: what of it a guard needs.
+//! A minimal client for the container runtime interface (CRI), `runtime.v1`, with only the calls that a guard
+//! needs.
 //!
 //! Messages hold only the fields that are read or written here, under their numbers in `k8s.io/cri-api`.
 
@@ -12,9 +13,9 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
-/// One answer may take so long.
+/// Timeout of one request.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The end of a pod may take so long: its network is taken down with it.
+/// Timeout for stopping a pod, which includes tearing down its network.
 const END_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Clone, PartialEq, Message)]
@@ -43,7 +44,7 @@ pub(super) struct SandboxMetadata {
     pub(super) namespace: String,
 }
 
-/// What the containers of a pod share; a pod may have had several, of which one is ready at most.
+/// The environment shared by a pod's containers. A pod may have had several sandboxes; at most one is ready.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Sandbox {
     #[prost(string, tag = "1")]
@@ -96,7 +97,7 @@ pub(super) enum ContainerState {
     Unknown = 3,
 }
 
-/// Of a sandbox as well as of a container: both have their id first.
+/// Status request for both sandboxes and containers; each has the id as its first field.
 #[derive(Clone, PartialEq, Message)]
 struct StatusRequest {
     #[prost(string, tag = "1")]
@@ -120,7 +121,7 @@ struct StopPodSandboxRequest {
 #[derive(Clone, PartialEq, Message)]
 struct Empty {}
 
-/// A connection that is made at the first question, and again whenever it has broken.
+/// A CRI client. It connects on the first request and reconnects after failures.
 #[derive(Debug, Clone)]
 pub(super) struct Cri(Channel);
 
@@ -148,7 +149,7 @@ impl Cri {
         answer.unwrap_or_else(|_| Err(format!("no answer within {} s", time_max.as_secs())))
     }
 
-    /// Sandboxes with this label, of pods that are over as well.
+    /// Lists the sandboxes with this label, including those of finished pods.
     pub(super) async fn sandboxes(&self, label: (&str, &str)) -> Result<Vec<Sandbox>, String> {
         let label_selector = HashMap::from([(label.0.to_owned(), label.1.to_owned())]);
         let question = ListPodSandboxRequest { filter: Some(SandboxFilter { label_selector }) };
@@ -156,7 +157,7 @@ impl Cri {
         self.ask(method, question, ANSWER_MAX).await.map(|answer: ListPodSandboxResponse| answer.items)
     }
 
-    /// Containers of a sandbox.
+    /// Lists the containers of a sandbox.
     pub(super) async fn containers(&self, sandbox: &str) -> Result<Vec<Container>, String> {
         let filter = Some(ContainerFilter { pod_sandbox_id: sandbox.to_owned() });
         let method = "/runtime.v1.RuntimeService/ListContainers";
@@ -164,12 +165,13 @@ impl Cri {
         answer.map(|answer: ListContainersResponse| answer.containers)
     }
 
-    /// Main process of a container. Not part of the interface: containerd and CRI-O tell it among what is for people.
+    /// Returns the pid of a container's main process. This is not part of CRI: containerd and CRI-O report it
+    /// in the verbose info.
     pub(super) async fn pid_of_container(&self, id: &str) -> Option<i32> {
         self.pid("/runtime.v1.RuntimeService/ContainerStatus", id).await
     }
 
-    /// Main process of a sandbox, likewise.
+    /// Returns the pid of a sandbox's main process, also from the verbose info.
     pub(super) async fn pid_of_sandbox(&self, id: &str) -> Option<i32> {
         self.pid("/runtime.v1.RuntimeService/PodSandboxStatus", id).await
     }
@@ -181,7 +183,7 @@ impl Cri {
         info.get("pid")?.as_i64()?.try_into().ok().filter(|pid| *pid > 0)
     }
 
-    /// Kills all containers of a sandbox, and the sandbox: nothing can be started in it any more.
+    /// Kills a sandbox and all its containers. Nothing can be started in it afterwards.
     pub(super) async fn end(&self, sandbox: &str) -> Result<(), String> {
         let question = StopPodSandboxRequest { pod_sandbox_id: sandbox.to_owned() };
         let method = "/runtime.v1.RuntimeService/StopPodSandbox";

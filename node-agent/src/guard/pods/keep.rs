@@ -1,8 +1,9 @@
-//! What a guard of pods must know after its own restart: the end of the lease, and what was allowed to run.
+//! Persists the state that a pod guard needs after its own restart: the lease expiry and the allowed
+//! workloads.
 //!
-//! Written by a thread of its own, so that a slow disk delays no kill. A line that is lost with the guard only ends more
-//! than it had to: what is not known to be allowed is not. Nothing is synced, because nothing of it counts after the
-//! machine has been started anew; the folder is best on a tmpfs.
+//! A separate thread writes it, so that a slow disk delays no kill. An update lost in a crash only causes
+//! extra kills, because a pod that is not known to be allowed is killed. Nothing is synced, because the state
+//! is void after a reboot. The folder is best placed on a tmpfs.
 
 use std::fs;
 use std::io;
@@ -18,17 +19,17 @@ use super::super::engine::Heritage;
 
 const LEASE_FILE: &str = "lease";
 const ALLOWED_FILE: &str = "allowed";
-/// Names this life of the machine.
+/// Identifies the current boot of the machine.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Something to keep; the latest of its kind counts.
+/// A value to persist. It replaces earlier values of the same kind.
 #[derive(Debug)]
 pub(super) enum Kept {
     Lease(BootTime),
     Allowed(Vec<Workload>),
 }
 
-/// Starts the thread, and tells what the former one has kept.
+/// Starts the writer thread, and returns the state saved by the previous guard.
 pub(super) fn open(folder: &Path) -> io::Result<(Sender<Kept>, Heritage)> {
     let boot = fs::read_to_string(BOOT_ID)?.trim().to_owned();
     let heritage = read(folder, &boot);
@@ -38,7 +39,7 @@ pub(super) fn open(folder: &Path) -> io::Result<(Sender<Kept>, Heritage)> {
     Ok((sender, heritage))
 }
 
-/// Everything that a former guard of this life of the machine has kept.
+/// Reads the state that an earlier guard has saved since the machine booted.
 fn read(folder: &Path, boot: &str) -> Heritage {
     let mut bytes = fs::read(folder.join(LEASE_FILE)).unwrap_or_default();
     let lease_until = match decode::<(String, BootTime)>(&mut bytes) {
@@ -88,7 +89,7 @@ fn write_allowed(folder: &Path, boot: &str, workloads: &[Workload]) -> io::Resul
     replace(&folder.join(ALLOWED_FILE), &bytes)
 }
 
-/// Whole or not at all, as long as the machine runs.
+/// Replaces a file atomically, without syncing.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let draft: PathBuf = path.with_extension("new");
     fs::write(&draft, bytes)?;

@@ -1,24 +1,25 @@
-//! The guard of pods: it ends those that may run once only when the node's lease ends, whatever becomes of the agent, the
-//! kubelet or the connection to the cluster.
+//! The pod guard: it kills pods that must run at most once when the node's lease expires, regardless of the
+//! state of the agent, the kubelet or the connection to the cluster.
 //!
-//! A kubelet makes and ends containers by itself, and goes on without the agent. So nothing is believed of it: whatever
-//! carries the label [`LABEL`] of this node and was not allowed by the agent, or not any more, is ended wherever the
-//! container runtime lists it, also if the kubelet has started it only now. Such pods are never restarted by their kubelet
-//! (`restartPolicy: Never`), but one that was late may still start a first time what has just ended: it is seen at the
-//! next look, within 200 ms.
+//! A kubelet starts and stops containers on its own, and keeps going without the agent, so it is not trusted.
+//! Any pod that the container runtime lists with this node's [`LABEL`], and that the agent does not currently
+//! allow, is killed, even if the kubelet has only just started it. The kubelet never restarts such pods
+//! (`restartPolicy: Never`), but a slow kubelet may start one for the first time after it was stopped. The
+//! next scan detects that within 200 ms.
 //!
-//! A pod is ended in two ways at once: its processes are killed directly, which needs nobody else; and the container runtime
-//! is told, which proves the end and lets nothing more be started in the sandbox. The guard holds on to processes as it
-//! sees them; those that have started since its last look it finds by their environment, which says whose they are.
+//! A pod is stopped in two ways at once. Its processes are killed directly, which depends on no other
+//! component. The container runtime is also asked to stop the sandbox, which confirms the stop and prevents
+//! further starts in it. The guard opens a pidfd for each process it sees, and finds processes started since
+//! the last scan by the marks in their environment.
 //!
-//! To the supervisor a pod is one container that is never restarted, whose name is the pod's.
+//! The supervisor sees a pod as a single container that has the pod's name and is never restarted.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `wards` | which pods may run, and what follows from a look |
+//! | `allow_list` | the pods that may run, and the evaluation of each scan |
 //! | `watch` | the thread that talks to the container runtime |
-//! | `cri` | its interface |
-//! | `keep` | what outlives this process |
+//! | `cri` | the container runtime's interface |
+//! | `persist` | the state that outlives this process |
 
 mod cri;
 mod keep;
@@ -47,31 +48,31 @@ use super::spawn::{ENV_REPLICA, replica_label};
 use crate::runtime::supervisor::{Signal, Slot, SpawnFailure};
 use crate::runtime::{Exit, RuntimeEvent, RuntimeEventKind, boot_now};
 
-/// Marks pods that may run once only; its value is the name of their node.
+/// Label of pods that must run at most once. Its value is the name of their node.
 pub(crate) const LABEL: &str = "codeco.he-codeco.eu/fence";
 
-/// How long after a process has started others of its pod are expected.
+/// Time after a process starts during which more processes of its pod are expected.
 const WARY_FOR: Micros = Micros::from_secs(10);
 
-/// The environment entries by which the processes of a pod are known.
+/// Returns the environment entries that identify the processes of a pod.
 fn marks_of(workload: &Workload) -> [String; 2] {
     let label = replica_label(&workload.replica);
     [format!("{ENV_REPLICA}={label}"), format!("{ENV_FENCING_TOKEN}={}", workload.token)]
 }
 
-/// See the module.
+/// The engine that guards pods through the container runtime.
 #[derive(Debug)]
 pub(crate) struct Pods {
     watch: Watch,
     keep: Sender<Kept>,
     wards: Wards,
     allowed: BTreeMap<Slot, Workload>,
-    /// Processes of each sandbox that is alive.
+    /// Known processes of each live sandbox.
     processes: BTreeMap<String, (PodName, Vec<Process>)>,
-    /// The look under way.
+    /// Number of the scan in progress.
     looking: Option<u64>,
     look_at: BootTime,
-    /// Something has started lately, and more may follow: it is to be seen soon.
+    /// Scan frequently until this time, because a process has started recently and more may follow.
     wary_until: BootTime,
     silent: bool,
     leaving: bool,
@@ -82,7 +83,7 @@ impl Engine for Pods {
         let failed = |what| move |source| OpenError::System { what, source };
         let socket = options.cri.clone().unwrap_or_default();
         let (keep, heritage) = keep::open(&options.state_folder).map_err(failed("read what it had kept"))?;
-        // One that has something to guard must not give up for want of a container runtime, which may come back.
+        // A guard with workloads must not exit because the container runtime is down; it may come back.
         if heritage.workloads.is_empty() && !options.standby {
             std::os::unix::net::UnixStream::connect(&socket)
                 .map_err(failed("reach the container runtime at its socket"))?;
@@ -104,7 +105,7 @@ impl Engine for Pods {
         Ok((engine, heritage))
     }
 
-    /// Allows it: the kubelet is told by the agent.
+    /// Allows the pod to run. The agent asks the kubelet to start it.
     fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Start, SpawnFailure> {
         let Some(container) = workload.spec.containers.get(slot.container) else {
             return Err(SpawnFailure::Permanent("its specification is gone".into()));
@@ -146,7 +147,7 @@ impl Engine for Pods {
     }
 
     fn extend_lease(&mut self, until: BootTime) {
-        // Without its thread the guard goes on, and knows less after a restart.
+        // If the writer thread is gone, the guard continues, but recovers less state after a restart.
         let _ = self.keep.send(Kept::Lease(until));
     }
 
@@ -188,7 +189,7 @@ impl Engine for Pods {
         Vec::new()
     }
 
-    /// As long as a kubelet may start again what has ended.
+    /// Returns `true` as long as a kubelet might still start a pod that was stopped.
     fn is_needed(&self) -> bool {
         !self.wards.is_empty()
     }
@@ -200,7 +201,7 @@ impl Engine for Pods {
 
 impl Pods {
     fn keep_allowed(&self) {
-        // As above.
+        // A missing writer thread is tolerated, as in `extend_lease`.
         let _ = self.keep.send(Kept::Allowed(self.allowed.values().cloned().collect()));
     }
 
@@ -248,7 +249,7 @@ impl Pods {
     }
 }
 
-/// Kills what is known of a sandbox, and has the container runtime end the rest.
+/// Kills the known processes of a sandbox, and asks the container runtime to stop the rest.
 fn end(sandbox: &str, processes: &[Process], watch: &Watch) {
     processes.iter().for_each(|process| send(process, rustix::process::Signal::KILL));
     if watch.orders.send(Order::End(sandbox.to_owned())).is_err() {
@@ -264,7 +265,7 @@ fn send(process: &Process, signal: rustix::process::Signal) {
     }
 }
 
-/// Without the thread that sees pods this guard is none: another one takes the lock.
+/// Exits the process. Without the watcher thread this guard cannot work, so another guard must take the lock.
 fn give_up() -> ! {
     say!("the thread that watches pods has ended, and so does this guard at {}", boot_now().0);
     std::process::exit(1)

@@ -1,4 +1,4 @@
-//! Which pods may run: what a kubelet starts beside them is ended, whoever asked it to.
+//! Tracks the pods that may run. Any other labelled pod that a kubelet starts is killed.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -9,14 +9,14 @@ use codeco_protocol::units::Micros;
 
 use crate::runtime::supervisor::Slot;
 
-/// Time between two looks while something is to end: so long may it go on unseen.
+/// Scan interval while a pod is being stopped. It bounds the time for which the pod can run unnoticed.
 const PACE_ENDING: Micros = Micros::from_millis(50);
-/// Likewise, while the kubelet may still try to start what has ended.
+/// Scan interval while the kubelet might still try to start a stopped pod.
 pub(super) const PACE_WARY: Micros = Micros::from_millis(200);
-/// Time between two looks otherwise.
+/// Scan interval at all other times.
 const PACE_CALM: Micros = Micros::from_secs(1);
 
-/// A pod's name in its cluster; another run of the same replica has another one.
+/// A pod's name in its cluster. Each run of a replica has a different name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PodName {
     pub(super) namespace: String,
@@ -28,56 +28,57 @@ pub(super) struct PodName {
 pub(super) struct Seen {
     pub(super) sandbox: String,
     pub(super) pod: PodName,
-    /// Whether something of it runs, or could be started in it.
+    /// True if a process is running in the sandbox, or could be started in it.
     pub(super) alive: bool,
 }
 
-/// A look begun after this many others.
+/// Sequence number of a scan.
 type Look = u64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Hold {
     Allowed,
-    /// Told to end by itself, when the last look was this one.
+    /// Asked to terminate gracefully. Holds the number of the last scan at that time.
     Leaving(Look),
-    /// To be killed wherever it is seen.
+    /// Must be killed whenever a scan finds it.
     Condemned(Look),
-    /// Its end was seen. It stays condemned until it is forgotten: the kubelet may have been about to start it.
+    /// Confirmed as stopped. It is still killed on sight until forgotten, because the kubelet may have been
+    /// about to start it.
     Over,
 }
 
-/// What follows from a look.
+/// The result of evaluating a scan.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Verdict {
-    /// Sandboxes to end.
+    /// Sandboxes to kill.
     pub(super) condemned: Vec<String>,
-    /// What is proven to have ended.
+    /// Containers that are confirmed to have stopped.
     pub(super) gone: Vec<Slot>,
 }
 
-/// See the module.
+/// The guarded pods and their permissions to run.
 #[derive(Debug, Default)]
 pub(super) struct Wards {
     wards: BTreeMap<Slot, (PodName, Hold)>,
     looks: Look,
-    /// Whether the last look has condemned something.
+    /// True if the last scan found a sandbox to kill.
     strict: bool,
 }
 
 impl Wards {
-    /// Lets a pod run, instead of any other of the same replica.
+    /// Allows a pod to run, replacing any other pod of the same replica.
     pub(super) fn allow(&mut self, slot: Slot, pod: PodName) {
         self.wards.insert(slot, (pod, Hold::Allowed));
     }
 
-    /// Takes note that a pod was told to end, or is to be killed.
+    /// Records that a pod was asked to terminate, or must be killed.
     pub(super) fn end(&mut self, slot: &Slot, kill: bool) -> Option<&PodName> {
         let (pod, hold) = self.wards.get_mut(slot)?;
         *hold = if kill { Hold::Condemned(self.looks) } else { Hold::Leaving(self.looks) };
         Some(pod)
     }
 
-    /// Its pod is gone for good.
+    /// Forgets a replica whose pod is permanently gone.
     pub(super) fn forget(&mut self, replica: &ReplicaId) {
         self.wards.retain(|slot, _| slot.replica != *replica);
     }
@@ -86,13 +87,13 @@ impl Wards {
         self.wards.is_empty()
     }
 
-    /// A look begins; it proves nothing about what is told to end later.
+    /// Starts a scan and returns its number. The scan cannot confirm stops that are ordered after this call.
     pub(super) fn begin_look(&mut self) -> Look {
         self.looks += 1;
         self.looks
     }
 
-    /// What follows from what a look has found.
+    /// Evaluates the sandboxes that a scan has found.
     pub(super) fn judge(&mut self, look: Look, seen: &[Seen]) -> Verdict {
         let mut verdict = Verdict::default();
         for found in seen.iter().filter(|found| found.alive) {
@@ -114,7 +115,7 @@ impl Wards {
         verdict
     }
 
-    /// Time until the next look.
+    /// Returns the time until the next scan.
     pub(super) fn pace(&self) -> Micros {
         let any = |wanted: fn(&Hold) -> bool| self.wards.values().any(|(_, hold)| wanted(hold));
         if self.strict || any(|hold| matches!(hold, Hold::Leaving(_) | Hold::Condemned(_))) {

@@ -1,4 +1,4 @@
-//! The thread that talks to the container runtime: the guard's own must never wait for it.
+//! The thread that talks to the container runtime, so that the guard's main thread never blocks on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, PipeReader, PipeWriter, Write as _};
@@ -16,12 +16,13 @@ use tokio::task::JoinSet;
 use super::cri::{ContainerState, Cri, Sandbox, SandboxState};
 use super::wards::{PodName, Seen};
 
-/// What the guard wants done. At most one look at a time, and one end for each sandbox.
+/// A request from the guard to the watcher thread. At most one scan, and one stop per sandbox, is in progress
+/// at a time.
 #[derive(Debug)]
 pub(super) enum Order {
     /// List the pods.
     Look,
-    /// End this sandbox.
+    /// Stop this sandbox.
     End(String),
 }
 
@@ -29,27 +30,27 @@ pub(super) enum Order {
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) handle: OwnedFd,
-    /// Whether it is a container's, not the sandbox's own.
+    /// True if the process belongs to a container, and not to the sandbox itself.
     pub(super) of_container: bool,
 }
 
-/// What the guard is told.
+/// A message from the watcher thread to the guard.
 #[derive(Debug)]
 pub(super) enum Told {
-    /// All pods, and those processes that were not told before, by their sandbox.
+    /// All pods, and the newly discovered processes with their sandbox ids.
     Pods(Vec<Seen>, Vec<(String, Process)>),
-    /// The container runtime does not answer.
+    /// The container runtime does not respond.
     Silent(String),
-    /// The guard is asked to end (SIGTERM).
+    /// The guard has received SIGTERM.
     Leave,
 }
 
-/// The guard's end of the thread.
+/// The guard's handle to the watcher thread.
 #[derive(Debug)]
 pub(super) struct Watch {
     pub(super) orders: UnboundedSender<Order>,
     pub(super) told: mpsc::Receiver<Told>,
-    /// Readable when something was told.
+    /// Wake-up pipe. Becomes readable when an update has been sent.
     pub(super) bell: PipeReader,
 }
 
@@ -60,14 +61,15 @@ struct Teller {
 
 impl Teller {
     fn tell(&mut self, told: Told) {
-        // Without a guard the process is over; and a bell that is full rings.
+        // Errors are harmless: without a receiver the process is exiting, and a full pipe is already
+        // readable.
         let _ = self.told.send(told);
         let _ = self.bell.write(&[0]);
     }
 }
 
 impl Watch {
-    /// Starts the thread. `label` marks the pods to look for.
+    /// Starts the thread. `label` selects the pods to watch.
     pub(super) fn start(socket: PathBuf, label: (&'static str, String)) -> io::Result<Self> {
         let (orders, order_queue) = unbounded_channel();
         let (teller, told) = mpsc::channel();
@@ -129,12 +131,12 @@ async fn serve(
     }
 }
 
-/// What was seen before, and need not be asked for again.
+/// Scans the pods, and caches results that need not be requested again.
 #[derive(Debug, Default)]
 struct Eyes {
     /// Sandboxes in which nothing runs and nothing can be started.
     over: BTreeSet<String>,
-    /// Containers and sandboxes whose processes were told, by sandbox.
+    /// Containers and sandboxes whose processes have been reported, by sandbox.
     known: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -160,7 +162,8 @@ impl Eyes {
         Ok(Told::Pods(seen, fresh))
     }
 
-    /// Whether something of a sandbox runs, or could be started in it; and its processes that were not known.
+    /// Returns `true` if a process is running in the sandbox or could be started in it. Adds newly discovered
+    /// processes to `fresh`.
     async fn is_alive(
         &mut self,
         cri: &Cri,
@@ -175,7 +178,7 @@ impl Eyes {
         }
         let mut alive = is_ready;
         for container in cri.containers(&sandbox.id).await? {
-            // Of one that is created only, nothing runs; it cannot be started where its sandbox is over.
+            // A container that is only created has no process, and cannot start once its sandbox has stopped.
             if [ContainerState::Created as i32, ContainerState::Exited as i32].contains(&container.state) {
                 continue;
             }
@@ -189,8 +192,8 @@ impl Eyes {
     }
 }
 
-/// Holds on to a process, if its number means the same here as to the container runtime: its control group has the name of
-/// what it belongs to. In a pod that does not see the processes of its node there is none.
+/// Opens a pidfd for `pid` if it names the same process here as in the container runtime, verified by the id
+/// in its control group. Returns `None` in a pod that cannot see the node's processes.
 fn hold(pid: Option<i32>, id: &str, of_container: bool) -> Option<Process> {
     let pid = pid?;
     let handle = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;

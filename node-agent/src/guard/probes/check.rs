@@ -1,4 +1,4 @@
-//! One check of a probe, with its deadline.
+//! Runs one check of a probe, with a timeout.
 
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::process::Stdio;
@@ -12,7 +12,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 
 use crate::guard::setup::Surroundings;
 
-/// Processes share the network of their node.
+/// Default host for checks, since processes share their node's network.
 const OWN_HOST: &str = "127.0.0.1";
 const MESSAGE_LEN_MAX: usize = 300;
 
@@ -50,7 +50,7 @@ fn exec(words: &[String], surroundings: &Surroundings, timeout: Duration) -> Res
         let time_max = Timespec::try_from(timeout).ok();
         rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], time_max.as_ref()))
     });
-    // It is not reaped yet, so the number is still its own.
+    // The child has not been reaped, so its pid cannot have been reused.
     let _ = kill_process_group(pid, Signal::KILL);
     let _ = child.kill();
     match child.wait().map_err(|error| error.to_string())? {
@@ -62,7 +62,7 @@ fn exec(words: &[String], surroundings: &Surroundings, timeout: Duration) -> Res
 
 fn http(url: &str, headers: &[(String, String)], timeout: Duration) -> Result<(), String> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    // A kubelet checks no certificate either: none is made out to the address of a replica.
+    // Like the kubelet, skip certificate verification: no certificate is issued for a replica's address.
     let tls = ureq::tls::TlsConfig::builder()
         .disable_verification(true)
         .unversioned_rustls_crypto_provider(provider);

@@ -1,4 +1,4 @@
-//! The probes of one container, as its init asks them.
+//! Runs the probes of one container, inside its init.
 
 mod check;
 mod rules;
@@ -16,16 +16,17 @@ use super::setup::Surroundings;
 use rules::Rules;
 pub(super) use rules::Verdict;
 
-/// The number of a probe, and why its check has failed.
+/// The number of a probe and the result of its check.
 type Outcome = (u8, Result<(), String>);
 
-/// Each check has a thread of its own: whatever it waits for, the init must see a lease end.
+/// The probes of one container. Each check runs on its own thread, so that a blocked check cannot keep the
+/// init from noticing lease expiry.
 pub(super) struct Probes {
     rules: Rules,
     surroundings: Surroundings,
     outcomes: Line,
     sender: UnixStream,
-    /// Threads that start a process.
+    /// Threads of `exec` checks, which may start a process.
     commands: Vec<JoinHandle<()>>,
 }
 
@@ -49,7 +50,7 @@ impl Probes {
         self.rules.is_ready()
     }
 
-    /// Becomes readable when a check has ended.
+    /// Returns a descriptor that becomes readable when a check finishes.
     pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.outcomes.fd()
     }
@@ -58,17 +59,17 @@ impl Probes {
         self.rules.deadline()
     }
 
-    /// Asks nothing more: the container is ending.
+    /// Stops all probing, because the container is terminating.
     pub(super) fn stop(&mut self) {
         self.rules.stop();
     }
 
-    /// Whether a check may still start a process.
+    /// Returns `true` if a running check may still start a process.
     pub(super) fn may_spawn(&self) -> bool {
         self.commands.iter().any(|thread| !thread.is_finished())
     }
 
-    /// Takes in the checks that have ended, and begins those that are due.
+    /// Collects finished checks and starts those that are due.
     pub(super) fn look(&mut self, now: BootTime) -> Vec<Verdict> {
         let mut verdicts = Vec::new();
         while let Some((number, outcome)) = self.outcomes.receive::<Outcome>() {

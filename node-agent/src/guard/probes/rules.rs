@@ -1,4 +1,4 @@
-//! Timing of probes, and the verdicts of their outcomes (kubernetes.io, «Liveness, Readiness, and Startup Probes»).
+//! Schedules probes and evaluates their results (kubernetes.io, «Liveness, Readiness, and Startup Probes»).
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -7,15 +7,16 @@ use std::time::Duration;
 use codeco_protocol::api::{Probe, ProbeKind};
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Longest pause between two checks of readiness while a container is not ready. Kubernetes asks sooner then, too.
+/// Maximum interval between readiness checks while a container is not ready. Kubernetes also probes sooner in
+/// that state.
 const UNREADY_PERIOD_MAX: Duration = Duration::from_secs(1);
 
-/// A decision of probes about a container.
+/// A change in a container's health, as determined by its probes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::guard) enum Verdict {
     Ready,
     Unready(String),
-    /// It is to be ended, with this grace if the probe names one.
+    /// The container must be stopped. Holds the reason and the probe's grace period, if it has one.
     Unhealthy(String, Option<Micros>),
 }
 
@@ -23,9 +24,9 @@ pub(in crate::guard) enum Verdict {
 struct Asked {
     kind: ProbeKind,
     probe: Probe,
-    /// `None` while a check is under way, and when it is asked no more.
+    /// Time of the next check. `None` while a check is running, and once the probe is finished.
     due: Option<BootTime>,
-    /// Outcomes in a row.
+    /// Consecutive successes and failures.
     passed: u64,
     failed: u64,
 }
@@ -33,7 +34,7 @@ struct Asked {
 #[derive(Debug)]
 pub(super) struct Rules {
     all: Vec<Asked>,
-    /// No startup probe holds the others back.
+    /// True once the startup probe has passed, or if there is none.
     started: bool,
     ready: bool,
 }
@@ -73,7 +74,7 @@ impl Rules {
             .min()
     }
 
-    /// The probes to ask now, each with its number. Each is due again after its outcome, or a skip.
+    /// Returns the probes that are due, with their numbers. Each is rescheduled by its outcome or by a skip.
     pub(super) fn take_due(&mut self, now: BootTime) -> Vec<(u8, Probe)> {
         let started = self.started;
         let may = (0..).zip(&mut self.all).filter(|(_, asked)| started || asked.kind == ProbeKind::Startup);
@@ -83,7 +84,7 @@ impl Rules {
         .collect()
     }
 
-    /// A check could not be begun, which says nothing of the container.
+    /// Reschedules a check that could not be started. This does not count as a failure.
     pub(super) fn skip(&mut self, now: BootTime, number: u8) {
         if let Some(asked) = self.all.get_mut(usize::from(number)) {
             asked.due = Some(now + micros(asked.probe.period));
@@ -144,7 +145,8 @@ mod tests {
         }
     }
 
-    /// Answers each check as it is due, `+` passing: the second, the probe's number and the verdict of each.
+    /// Feeds `outcomes` to the checks as they become due (`+` passes). Returns the second, probe number and
+    /// verdict of each check.
     fn play(probes: Vec<(ProbeKind, Probe)>, outcomes: &str) -> String {
         let (mut rules, mut now) = (Rules::new(BootTime(0), probes), BootTime(0));
         let (mut outcomes, mut told) = (outcomes.chars(), Vec::new());

@@ -1,4 +1,4 @@
-//! Whom the guard obeys: the newest connection that has said hello.
+//! The guard's connections to agents. The guard obeys the newest connection that has sent a hello.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,23 +18,23 @@ use crate::guard::sources::{Source, Sources};
 use crate::runtime::supervisor::Supervisor;
 use crate::runtime::{RuntimeEvent, RuntimeEventKind, StartError, Unavailable};
 
-/// Largest workload: its description has to fit a message.
+/// Maximum encoded size of a workload, so that its description fits in one message.
 const WORKLOAD_LEN_MAX: usize = FRAME_LEN_MAX / 2;
-/// Bytes of one page of a list, one replica more or less.
+/// Approximate size of one page of a listing, in bytes. A page may exceed it by one replica.
 const PAGE_LEN: usize = FRAME_LEN_MAX;
 
 #[derive(Debug)]
 pub(super) struct Agents {
     instance: u128,
-    /// In charge.
+    /// The connection of the current agent.
     agent: Option<Connection>,
     knows_unready: bool,
-    /// Has not said hello yet. A newer one takes its place.
+    /// A connection that has not sent a hello yet. A newer one replaces it.
     newcomer: Option<Connection>,
-    /// Who waits for a proven stop: number given to the supervisor, id of the request. Of the agent in charge.
+    /// The current agent's pending stop requests: maps the number given to the supervisor to the request id.
     waiters: BTreeMap<u64, u64>,
     waiter_count: u64,
-    /// Set once told to shut down: the request to answer at the end.
+    /// Id of the shutdown request, to be answered just before exiting.
     shutdown: Option<u64>,
 }
 
@@ -98,12 +98,12 @@ impl Agents {
     fn take_over(&mut self, newcomer: Connection) {
         self.waiters.clear();
         if let Some(mut former) = self.agent.replace(newcomer) {
-            // It is told as a courtesy: it would see the connection close anyway.
+            // Best effort: the former agent also sees the connection close.
             let _ = former.send(&FromGuard::TakenOver);
         }
     }
 
-    /// The agent's next request, `None` if there is none yet.
+    /// Returns the agent's next request, or `None` if none is complete yet.
     fn next_request(&mut self) -> Option<Request> {
         let agent = self.agent.as_mut()?;
         match agent.next() {
@@ -133,7 +133,7 @@ impl Agents {
 
     pub(super) fn tell_event(&mut self, mut event: RuntimeEvent) {
         if !self.knows_unready && matches!(event.kind, RuntimeEventKind::Unready { .. }) {
-            // An earlier agent takes this for a replica that is not ready.
+            // An older agent interprets `Started` as not ready.
             event.kind = RuntimeEventKind::Started { container: String::new(), pid: None };
         }
         self.tell(&FromGuard::Event(event));
@@ -143,7 +143,7 @@ impl Agents {
         self.tell(&FromGuard::Answer { id, body });
     }
 
-    /// A number for the supervisor that leads back to the request.
+    /// Registers a pending request and returns the number by which the supervisor refers to it.
     fn wait_for(&mut self, id: u64) -> u64 {
         self.waiter_count += 1;
         self.waiters.insert(self.waiter_count, id);
@@ -156,7 +156,8 @@ impl Agents {
         }
     }
 
-    /// Whether the guard was told to shut down; says that it does. To be asked once nothing runs.
+    /// Answers a pending shutdown request, and returns `true` if there was one. Call only when nothing is
+    /// running.
     pub(super) fn finish_shutdown(&mut self) -> bool {
         let Some(id) = self.shutdown else { return false };
         self.answer(id, Answer::ShuttingDown(true));
@@ -214,7 +215,8 @@ impl<E: Engine> Server<E> {
         let refused = |reason| Err(StartError::Refused { replica, reason });
         let len = encode(&workload).map_or(usize::MAX, |frame| frame.len());
         let mut result: Result<(), StartError> = if self.agents.shutdown.is_some() {
-            // For as long as the last grace takes: nothing is wrong with the replica.
+            // A temporary error: shutdown lasts only until the last grace period ends, and the replica is not
+            // at fault.
             Err(Unavailable::new("it is shutting down").into())
         } else if len > WORKLOAD_LEN_MAX {
             refused(format!("its specification has {len} bytes, the limit is {WORKLOAD_LEN_MAX}"))
@@ -222,7 +224,7 @@ impl<E: Engine> Server<E> {
             Ok(())
         };
         if result.is_ok() {
-            // The answer goes out before the events of the start: the caller learns of them in this order.
+            // Send the answer before the events of the start, so that the caller sees them in this order.
             let mut actions = Vec::new();
             self.feed(|supervisor, now, _| result = supervisor.handle_start(now, workload, &mut actions));
             self.agents.answer(id, Answer::Started(result));

@@ -1,4 +1,4 @@
-//! The names of a container's peers: its /etc/hosts is a file that the agent keeps up to date.
+//! Name resolution for a container's peers: its /etc/hosts is a file that the agent keeps up to date.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,11 +10,11 @@ use serde_json::Value;
 use super::volumes;
 use crate::guard::spawn::ENV_REPLICA;
 
-/// The folder in an agent's state that has such a file for each application, named by its uid.
+/// The folder in the agent's state with one hosts file per application, named by its uid.
 pub(crate) const HOSTS_FOLDER: &str = "hosts";
 
-/// Mounts the file. Where that is not allowed, the container that is returned has addresses in place of names in its
-/// `…_SERVICE_HOST` variables: those of this moment.
+/// Mounts the hosts file. If mounting is not permitted, the returned container spec has the current addresses
+/// instead of names in its `…_SERVICE_HOST` variables.
 pub(super) fn name_peers(container: &Value, given: &BTreeMap<String, String>, node_folder: &Path) -> Value {
     let mut container = container.clone();
     let app = given

@@ -1,6 +1,6 @@
-//! The demands of a pod spec beside its command: variables, volumes, a user.
+//! Applies the parts of a pod spec other than the command: variables, volumes and user.
 //!
-//! A container's init prepares it, because files may keep a reader waiting, and the guard must not wait.
+//! The container's init does this, because file operations may block and the guard must not.
 
 mod hosts;
 mod user;
@@ -26,7 +26,8 @@ use super::{left, shim};
 pub(crate) use hosts::HOSTS_FOLDER;
 use user::User;
 
-/// Follows a [`Launch`], where inits of earlier versions do not look. Guards of those send none.
+/// The setup data. It is sent after the [`Launch`], so that older inits ignore it. Older guards do not send
+/// it.
 #[derive(Default, Encode, Decode)]
 pub(super) struct Setup {
     pub(super) pod_spec_json: String,
@@ -47,7 +48,7 @@ pub(super) struct Surroundings {
 }
 
 impl Surroundings {
-    /// A command in a process group of its own.
+    /// Builds a command that runs in this environment and in its own process group.
     pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         command.env_clear().envs(&self.environment).process_group(0);
@@ -63,13 +64,13 @@ pub(super) struct Prepared {
     /// Program and arguments.
     pub(super) command: Vec<String>,
     pub(super) surroundings: Surroundings,
-    /// The file that it writes for the next copy, as it sees it.
+    /// Path of the checkpoint file, as seen from inside the container.
     pub(super) left: Option<PathBuf>,
     pub(super) probes: Vec<(ProbeKind, Probe)>,
     pub(super) groups: Groups,
 }
 
-/// Secrets, config maps and claims of one namespace: a folder each.
+/// The secrets, config maps and claims of one namespace, each stored as a folder on the node.
 struct NodeFiles<'a> {
     folder: &'a Path,
     namespace: &'a str,
@@ -82,16 +83,16 @@ impl NodeFiles<'_> {
     }
 }
 
-/// A name out of a pod spec that stays within its folder.
+/// Validates that a name from a pod spec cannot escape its folder.
 fn file_name(name: &Value) -> Result<&str, String> {
     let is_name = |name: &&str| !matches!(*name, "" | "." | "..") && !name.contains('/');
     name.as_str().filter(is_name).ok_or_else(|| format!("found {name}, expected a name"))
 }
 
-/// Prepares this process, which must have no other thread yet.
+/// Sets up this process for the container. The process must still be single-threaded.
 ///
 /// # Errors
-/// The field that cannot be supplied, and why.
+/// Names the field that cannot be satisfied, and the reason.
 pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String> {
     let pod: Value = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
     let needs = needs_kubernetes(&pod);
@@ -122,9 +123,9 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String>
             *words = expanded(words)?;
         }
     }
-    // Under a guard of an earlier version a container starts again as it did the first time.
+    // An older guard sends no pod spec. The command then runs unexpanded, as it did on its first start.
     let command = if pod.is_null() { launch.command } else { expanded(&launch.command)? };
-    // As `plan` and `apply` have warned, where an agent may make no groups.
+    // Not fatal: `plan` and `apply` have warned that this agent cannot create control groups.
     let groups = Groups::make(&Limit::all_of(container)).unwrap_or_else(|error| {
         shim::logged(format!("resources.limits has no effect: no control group can be made: {error}"));
         Groups::default()
@@ -136,8 +137,8 @@ fn path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))
 }
 
-/// Makes room for the file that a container leaves, and returns where the container finds it. One that cannot write there sees
-/// it when it does; it is no reason not to run.
+/// Prepares the checkpoint file and returns its path inside the container. Errors are not fatal: the
+/// container notices them when it writes.
 fn leave_at(file: &Path, user: Option<User>) -> PathBuf {
     let _ = left::make_room(file);
     let Some(user) = user else { return file.to_owned() };
@@ -147,7 +148,8 @@ fn leave_at(file: &Path, user: Option<User>) -> PathBuf {
     })
 }
 
-/// A wrong probe is left out: a version that did not read probes has taken it, and its replica has run without.
+/// Parses the container's probes. An invalid probe is skipped, because versions that ignored probes accepted
+/// it and ran the replica without it.
 fn probes_of(container: &Value) -> Vec<(ProbeKind, Probe)> {
     let read = |kind| match Probe::of(container, kind) {
         Ok(probe) => Some((kind, probe?)),

@@ -1,9 +1,10 @@
-//! The user of a container: `runAsUser`, `runAsGroup` and `runAsNonRoot`, the container's before the pod's.
+//! Determines a container's user from `runAsUser`, `runAsGroup` and `runAsNonRoot`. The container's settings
+//! override the pod's.
 
 use rustix::process::{getegid, geteuid};
 use serde_json::Value;
 
-/// Another user than the agent's.
+/// A user other than the agent's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct User {
     pub(super) uid: u32,
@@ -49,7 +50,7 @@ fn choose(
     Ok((user != own).then_some(user))
 }
 
-/// A user's own group (passwd(5): name, password, user, group).
+/// Returns a user's primary group (passwd(5): name, password, user, group).
 fn group_in(passwd: &str, uid: u32) -> Option<u32> {
     passwd.lines().find_map(|line| {
         let mut ids = line.split(':').skip(2).map(|id| id.parse::<u32>().ok());

@@ -13,14 +13,14 @@ use serde_json::Value;
 use super::{NodeFiles, file_name, items};
 use crate::guard::spawn::{ENV_NODE, GUARDS_OWN};
 
-/// Longest variable or argument that the kernel takes (execve(2), `MAX_ARG_STRLEN`).
+/// Maximum length of a variable or argument that the kernel accepts (execve(2), `MAX_ARG_STRLEN`).
 const VALUE_LEN_MAX: usize = 128 * 1024;
 const SECRETS: &str = "secrets";
 const CONFIG_MAPS: &str = "configmaps";
 
 type Variables = BTreeMap<String, String>;
 
-/// `given` with the variables of `container` worked out.
+/// Returns `given` extended with the resolved variables of `container`.
 pub(super) fn of(container: &Value, given: &Variables, files: &NodeFiles<'_>) -> Result<Variables, String> {
     let mut own = Variables::new();
     for (at, source) in items(container, "envFrom") {
@@ -75,7 +75,7 @@ fn all_of(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
     Ok(all)
 }
 
-/// The end of a single line is the editor's, not the value's.
+/// Reads a value from a file. The trailing newline of a single-line file is dropped, since editors add it.
 fn read(file: &Path) -> io::Result<String> {
     let text = text::read_file(file, VALUE_LEN_MAX)?;
     let line = text.trim_end_matches(['\r', '\n']);
@@ -95,8 +95,8 @@ pub(super) fn expand_all(words: &[String], variables: &Variables) -> Result<Vec<
     words.iter().map(|word| expand(word, variables)).collect()
 }
 
-/// Puts values in for `$(NAME)`; an unknown name stays, and `$$(` gives `$(`. Unlike in Kubernetes any other `$$` stays:
-/// manifests for released versions use it in shell scripts.
+/// Expands `$(NAME)` references. An unknown name is left as is, and `$$(` yields `$(`. Unlike in Kubernetes,
+/// any other `$$` is kept, because manifests for released versions use it in shell scripts.
 fn expand(text: &str, variables: &Variables) -> Result<String, String> {
     let (mut expanded, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("$(") {

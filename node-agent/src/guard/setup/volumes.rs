@@ -1,4 +1,4 @@
-//! Volumes as folders of the node, mounted where only the container sees them.
+//! Volumes, implemented as folders on the node that are mounted in the container's own mount namespace.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -14,7 +14,8 @@ use super::user::User;
 use super::{NodeFiles, file_name, items};
 use crate::guard::namespace;
 
-/// Path of the file for the next copy, for another user: the guard's folder is closed to it.
+/// Path of the checkpoint file for a container that runs as another user and cannot access the guard's
+/// folder.
 const CHECKPOINT: &str = "/run/codeco-checkpoint";
 
 #[derive(Debug)]
@@ -24,7 +25,7 @@ pub(super) struct Mount {
     read_only: bool,
 }
 
-/// The mounts of `container`. Folders that the pod spec asks to be made are made.
+/// Returns the mounts of `container`, creating any folders that the pod spec requires.
 pub(super) fn of(
     pod: &Value,
     container: &Value,
@@ -52,7 +53,8 @@ fn mount_of(
         Some(path) => path.into(),
         None if secret.is_object() => files.folder_of("secrets", &secret["secretName"])?,
         None if config.is_object() => files.folder_of("configmaps", &config["name"])?,
-        // A claim is never made here: an empty folder on the next node would pass for the service's state.
+        // Never create a claim's folder: on a new node, an empty folder would be mistaken for the service's
+        // state.
         None if claim.is_object() => files.folder_of("claims", &claim["claimName"])?,
         None => made_for_all(scratch.join(file_name(name)?))?,
     };
@@ -81,7 +83,7 @@ fn made(folder: PathBuf) -> Result<PathBuf, String> {
     Ok(folder)
 }
 
-/// Containers of a replica may run as different users.
+/// Creates a folder that all users can write to, because a replica's containers may run as different users.
 fn made_for_all(folder: PathBuf) -> Result<PathBuf, String> {
     let folder = made(folder)?;
     fs::set_permissions(&folder, Permissions::from_mode(0o777))
@@ -89,7 +91,7 @@ fn made_for_all(folder: PathBuf) -> Result<PathBuf, String> {
     Ok(folder)
 }
 
-/// Mounts them for this process and its children.
+/// Mounts the volumes for this process and its children.
 pub(super) fn mount(mut mounts: Vec<Mount>) -> Result<(), String> {
     if mounts.is_empty() {
         return Ok(());
@@ -100,7 +102,7 @@ pub(super) fn mount(mut mounts: Vec<Mount>) -> Result<(), String> {
     let failed = |mount: &Mount, error| {
         format!("volumeMounts: {} at {}: {error}", mount.source.display(), mount.target.display())
     };
-    // All are opened first: one mount may hide the source of the next.
+    // Open all sources first, because one mount may hide the source of the next.
     let sources = mounts.iter().map(|mount| opened(&mount.source).map_err(|error| failed(mount, error)));
     let sources: Vec<OwnedFd> = sources.collect::<Result<_, _>>()?;
     mounts
@@ -109,7 +111,7 @@ pub(super) fn mount(mut mounts: Vec<Mount>) -> Result<(), String> {
         .try_for_each(|(mount, source)| bind(source, mount).map_err(|error| failed(mount, error)))
 }
 
-/// Puts one file in the place of another, read-only.
+/// Mounts `source` read-only over `target`.
 pub(super) fn cover(target: &Path, source: PathBuf) -> Result<(), String> {
     mount(vec![Mount { source, target: target.to_owned(), read_only: true }])
 }
@@ -118,7 +120,7 @@ fn opened(source: &Path) -> io::Result<OwnedFd> {
     Ok(rustix::fs::open(source, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
 }
 
-/// A target that the machine lacks is made there, and stays empty.
+/// Bind-mounts `source`. A missing target is created on the host, where it stays empty.
 fn bind(source: &OwnedFd, mount: &Mount) -> io::Result<()> {
     let source = PathBuf::from(format!("/proc/self/fd/{}", source.as_raw_fd()));
     if source.is_dir() {
@@ -134,7 +136,7 @@ fn bind(source: &OwnedFd, mount: &Mount) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes `file` for `user`, and returns where that finds it.
+/// Creates `file` owned by `user`, and returns the path at which that user can reach it.
 pub(super) fn open_to(user: User, file: &Path) -> io::Result<PathBuf> {
     std::os::unix::fs::fchown(File::create(file)?, Some(user.uid), Some(user.gid))?;
     mount(vec![Mount { source: file.to_owned(), target: CHECKPOINT.into(), read_only: false }])

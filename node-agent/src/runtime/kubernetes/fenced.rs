@@ -1,8 +1,9 @@
-//! Replicas that may run once only. The kubelet goes on without the agent, so a guard on the node ends their pods when the
-//! lease does (`guard::pods`), and lets none run that the agent has not told it of.
+//! Fenced replicas, which must run at most once. The kubelet keeps going without the agent, so a guard on the
+//! node kills their pods when the lease expires (`guard::pods`), and kills any such pod that the agent has
+//! not registered with it.
 //!
-//! The kubelet never starts a container of theirs again. One that ended is started again as part of a new pod: after a
-//! wait that grows, the old one is deleted, and what follows is what follows whenever a pod is gone.
+//! The kubelet never restarts their containers. To restart one, the agent deletes the pod after a growing
+//! back-off. A new pod is then created, as for any pod that has disappeared.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,22 +26,22 @@ use crate::runtime::{
     RuntimeEventKind, StartError, StopError, Unavailable, boot_now,
 };
 
-/// Time before a pod that could not be deleted is tried again.
+/// Delay before retrying a failed pod deletion.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// How the guard of a node is found, or started.
+/// Settings for connecting to the node's guard, or starting it.
 #[derive(Debug, Clone)]
 pub struct GuardPlan {
-    /// Where it is, and how to start it; with the socket of the container runtime.
+    /// The guard's folder and command line, and the socket of the container runtime.
     pub options: ProcessOptions,
-    /// How long before the end of the lease it begins to end pods, so that they are gone by then.
+    /// Time before lease expiry at which the guard starts killing pods, so that they are gone by the expiry.
     pub margin: Micros,
 }
 
-/// What is known of the guard's replicas.
+/// The agent's view of the replicas registered with the guard.
 #[derive(Debug, Default)]
 pub(super) struct Guarded {
-    /// Under which token the guard knows a replica, and whether it lets it run.
+    /// For each replica, the token that the guard knows, and `true` if the guard allows it to run.
     known: BTreeMap<ReplicaId, (Token, bool)>,
     back_offs: BTreeMap<ReplicaId, (Token, BackOff)>,
 }
@@ -54,7 +55,7 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// Finds the guard, or starts it.
+    /// Connects to the guard, starting it if necessary.
     pub(super) async fn connect(
         plan: Option<GuardPlan>,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>, Vec<RunningReplica>), String> {
@@ -69,7 +70,7 @@ impl Guard {
         Ok((Self { runtime, margin, lease_until: AtomicU64::new(0) }, events, listed))
     }
 
-    /// Hands over the lease, less the time that the end of a pod takes.
+    /// Passes the lease to the guard, shortened by the time needed to kill a pod.
     pub(super) async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable> {
         let until = BootTime(until.0.saturating_sub(self.margin.0));
         self.lease_until.fetch_max(until.0, Ordering::Relaxed);
@@ -81,7 +82,8 @@ pub(super) fn is_fenced(workload: &Workload) -> bool {
     workload.spec.partition == PartitionPolicy::Fence
 }
 
-/// A pod as the guard knows it: one container that is never restarted, whose name is the pod's.
+/// Converts a workload to the guard's view of its pod: a single container that has the pod's name and is
+/// never restarted.
 fn ward_of(workload: &Workload, pod: &str) -> Workload {
     let mut ward = workload.clone();
     ward.spec.restart = RestartPolicy::Never;
@@ -99,7 +101,7 @@ fn ward_of(workload: &Workload, pod: &str) -> Workload {
 }
 
 impl Guarded {
-    /// What a guard knows that was there before.
+    /// Builds the view from the listing of a guard that was already running.
     pub(super) fn of(listed: &[RunningReplica]) -> Self {
         let entry = |run: &RunningReplica| {
             (run.workload.replica.clone(), (run.workload.token, !run.phase.is_ended()))
@@ -108,18 +110,18 @@ impl Guarded {
     }
 }
 
-/// The name of the pod that [`ward_of`] has noted.
+/// Returns the pod name that [`ward_of`] has stored in the workload.
 pub(super) fn pod_of_ward(ward: &Workload) -> String {
     ward.spec.containers.first().map(|container| container.name.clone()).unwrap_or_default()
 }
 
 impl State {
-    /// Where a fenced replica is, given what its pod says.
+    /// Returns the phase of a fenced replica, given the phase that its pod reports.
     pub(super) fn fenced_phase(&self, workload: &Workload, pod: &Pod, said: ReplicaPhase) -> ReplicaPhase {
         let may_run = self.guarded.known.get(&workload.replica) == Some(&(workload.token, true));
         match said {
             ReplicaPhase::Stopping => said,
-            // The guard ends it, or has: whatever the kubelet has told so far.
+            // The guard is killing the pod or has killed it, regardless of the kubelet's reports.
             _ if !may_run => ReplicaPhase::LeaseExpired,
             _ if pods::to_start_again(pod, workload.spec.restart).is_some() => ReplicaPhase::BackingOff,
             _ => said,
@@ -128,7 +130,7 @@ impl State {
 }
 
 impl Shared {
-    /// Has the guard let a new pod run.
+    /// Registers a new pod with the guard, so that it is allowed to run.
     pub(super) async fn admit(&self, workload: &Workload, pod: &str) -> Result<(), StartError> {
         let (replica, token) = (&workload.replica, workload.token);
         let guard = match &self.guard {
@@ -138,7 +140,7 @@ impl Shared {
                 return Err(StartError::Rejected { replica: replica.clone(), reason });
             }
         };
-        // An earlier pod of the same run is gone, or there would be no new one: the guard may not have heard of that.
+        // Stop first: any earlier pod of this run is gone, but the guard may not know that yet.
         guard.runtime.stop(replica, token).await.map_err(|error| match error {
             StopError::Stale { replica, running } => StartError::Stale { replica, known: running },
             StopError::Unavailable(error) => error.into(),
@@ -149,18 +151,20 @@ impl Shared {
         Ok(())
     }
 
-    /// A run's pod is gone: the guard ends what may be left of it, and proves that nothing is.
+    /// Makes the guard kill any remaining processes of a run whose pod is gone, and confirm that none is
+    /// left.
     pub(super) async fn prove_end(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
         let is_known = self.state().guarded.known.contains_key(replica);
         let (true, Ok(guard)) = (is_known, &self.guard) else { return Ok(()) };
         match guard.runtime.stop(replica, token).await {
-            // A later run has taken its place there, which needs the end of this one.
+            // `Stale` means that a later run has replaced this one in the guard, which implies that this one
+            // has stopped.
             Ok(()) | Err(StopError::Stale { .. }) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// A replica is stopped for good: the guard may forget it.
+    /// Confirms the stop of a permanently stopped replica, and forgets its registration.
     pub(super) async fn dismiss(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
         self.prove_end(replica, token).await?;
         let guarded = &mut self.state().guarded;
@@ -171,10 +175,10 @@ impl Shared {
         Ok(())
     }
 
-    /// Passes on what the guard has ended.
+    /// Forwards the guard's reports of killed pods as lease expiries.
     pub(super) async fn hear_guard(self: Arc<Self>, mut events: mpsc::Receiver<RuntimeEvent>) {
         while let Some(RuntimeEvent { replica, token, kind }) = events.recv().await {
-            // A guard that has lost its memory ends what it does not know, which is the same to us.
+            // A guard that has lost its state kills unknown pods, which is equivalent to lease expiry.
             if !matches!(kind, RuntimeEventKind::LeaseExpired | RuntimeEventKind::Lost { .. }) {
                 continue;
             }
@@ -191,7 +195,8 @@ impl Shared {
         }
     }
 
-    /// A container has ended that is to be started again: its pod makes room for another one after a while.
+    /// Schedules the restart of an exited container: after a back-off, deletes its pod so that a new one is
+    /// created.
     pub(super) fn start_again_later(self: &Arc<Self>, workload: &Workload, pod: &Pod) {
         let Some((container, exit)) = pods::to_start_again(pod, workload.spec.restart) else { return };
         let (replica, token) = (workload.replica.clone(), workload.token);

@@ -1,4 +1,4 @@
-//! What the API server tells of this node and its pods, and what follows from it.
+//! Watches this node and its pods on the API server, and turns changes into runtime events.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -25,27 +25,30 @@ use crate::runtime::{
     REPLICA_COUNT_MAX, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind, boot_now,
 };
 
-/// Longest pause between two tries to hear of them again; every node has an agent that tries.
+/// Maximum back-off for re-establishing a watch. The agents of all nodes retry at the same time.
 const AWAY_MAX: Duration = Duration::from_secs(8);
-/// Between two tries to take away a pod that kubelet has refused.
+/// Delay before retrying the deletion of a pod that the kubelet has rejected.
 const CLEAR_RETRY: Duration = Duration::from_secs(2);
-/// Runs remembered whose pod may be made after their end at most.
+/// Maximum number of remembered runs whose pod may still be created after they were stopped.
 const LATE_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) runs: BTreeMap<ReplicaId, Run>,
-    /// What pods take that is not promised here, by their uid: all of others, and what was added to ours.
+    /// Resource usage that the ledger has not reserved, by pod uid: all of a foreign pod, and any amount that
+    /// admission added to a managed pod.
     foreign: BTreeMap<String, Resources>,
-    /// Pods are being listed anew: those known before, less those found. What is left at the end is gone.
+    /// During a relist: the previously known pods that have not been listed yet. Those remaining at the end
+    /// are gone.
     missing: Option<BTreeSet<String>>,
     taints: Vec<Taint>,
     capacity: Resources,
-    /// Replicas that may run once only.
+    /// State of the fenced replicas.
     pub(super) guarded: Guarded,
-    /// Runs that were ended while nobody knew whether their pod had been made: it may still come.
+    /// Runs that were stopped while the creation of their pod was uncertain. The pod may still appear.
     pub(super) late: VecDeque<(ReplicaId, Token)>,
-    /// What runs have left for the next copies: the container that has, and its last words.
+    /// Checkpoints that runs have left for their next copies: the container's name and its termination
+    /// message.
     pub(super) left: BTreeMap<ReplicaId, (Token, (String, String))>,
 }
 
@@ -53,22 +56,23 @@ pub(super) struct State {
 pub(super) struct Run {
     pub(super) known: RunningReplica,
     pub(super) pod: String,
-    /// Its pod's, once that is known.
+    /// Uid of the pod, once it is known.
     pub(super) uid: Option<String>,
-    /// Whether the API server has said that there is a pod. One it may have made without saying so must be found by a stop.
+    /// True if the API server has confirmed that the pod exists. A stop must also search for a pod whose
+    /// creation was not confirmed.
     pub(super) made: bool,
     pub(super) stopping: bool,
     tolerations: Vec<Toleration>,
-    /// Whether the agent was told that somebody else ends it.
+    /// True if the agent was notified that another party is evicting the pod.
     leaving: bool,
-    /// Why kubelet will not run it.
+    /// The reason why the kubelet has rejected the pod.
     rejected: Option<String>,
-    /// The reason for which it is not ready, as last reported.
+    /// The last reported reason why the pod is not ready.
     trouble: Option<String>,
 }
 
 impl State {
-    /// The last words of a pod are gone with it.
+    /// Saves a pod's termination message, which disappears when the pod is deleted.
     fn note_left(&mut self, workload: &Workload, pod: &Pod) {
         let (replica, token) = (&workload.replica, workload.token);
         let is_old = self.left.get(replica).is_some_and(|(known, _)| *known > token);
@@ -99,7 +103,8 @@ impl Run {
         }
     }
 
-    /// The taint that ends it, or would keep it from being made again where somebody else has ended it.
+    /// Returns the taint that evicts this run, or that prevents recreating a pod which another party has
+    /// deleted.
     fn is_ousted_by<'a>(&self, taints: &'a [Taint]) -> Option<&'a Taint> {
         let (ends, keeps): (Vec<&Taint>, Vec<&Taint>) = taints
             .iter()
@@ -110,7 +115,7 @@ impl Run {
     }
 }
 
-/// Hears what becomes of the node and its pods.
+/// Watches the node and its pods until the runtime is dropped.
 pub(super) async fn follow(shared: Arc<Shared>, mut dropped: oneshot::Receiver<()>) {
     let here = watcher::Config::default().fields(&format!("spec.nodeName={}", shared.node));
     let pods = watcher(Api::<Pod>::all(shared.client.clone()), here).backoff(WatchAgain::within(AWAY_MAX));
@@ -193,7 +198,7 @@ impl Shared {
         self.told.send_modify(|count| *count += 1);
     }
 
-    /// The node is there, has changed, or is gone.
+    /// Handles the creation, update or deletion of the node.
     pub(super) fn hear_of_node(&self, found: Option<&Node>) {
         {
             let mut state = self.state();
@@ -204,13 +209,13 @@ impl Shared {
         self.tell_leaving();
     }
 
-    /// What keeps `workload` from being started here.
+    /// Returns a taint that prevents `workload` from starting on this node.
     pub(super) fn taint_against(&self, workload: &Workload) -> Option<Taint> {
         let tolerations = pods::tolerations(workload);
         untolerated(&self.state().taints, &tolerations).cloned()
     }
 
-    /// A pod is there, or has changed.
+    /// Handles the creation or update of a pod.
     pub(super) fn hear_of(self: &Arc<Self>, pod: &Pod) {
         let uid = pod.uid().unwrap_or_default();
         let mut state = self.state();
@@ -218,7 +223,7 @@ impl Shared {
             state.foreign.insert(uid, pods::use_of(pod));
             return;
         };
-        // Admission may have added to what was promised.
+        // Admission controllers may have added resources beyond the reservation.
         let added = pods::taken_by(pod).minus(&workload.spec.resources);
         state.foreign.insert(uid.clone(), added);
         let (mut phase, restarts) = pods::phase_of(pod);
@@ -234,7 +239,7 @@ impl Shared {
             return;
         }
         if state.runs.get(&replica).is_some_and(|run| run.known.workload.token > token) {
-            // Of an earlier run; it is being stopped.
+            // The pod belongs to an earlier run, which is being stopped.
             return;
         }
         let fresh = || {
@@ -257,7 +262,7 @@ impl Shared {
             }
             return;
         }
-        // What follows is about its phase; that it is to go must be the last word.
+        // The phase events below supersede an earlier `Leaving` event, so it must be sent again after them.
         let was_leaving = phase != before && std::mem::take(&mut run.leaving);
         let is_awaited = matches!(phase, ReplicaPhase::Starting | ReplicaPhase::BackingOff)
             && !run.stopping
@@ -284,7 +289,7 @@ impl Shared {
         if again {
             tell(RuntimeEventKind::Restarting { container: container(), delay: Micros(0) });
         }
-        // A container may have ended and been started again between two words of the kubelet.
+        // A container may have exited and restarted between two status updates of the kubelet.
         if phase == before && !(again && *phase == ReplicaPhase::Running) {
             return;
         }
@@ -294,7 +299,7 @@ impl Shared {
             ReplicaPhase::Failed { message } => {
                 tell(RuntimeEventKind::Failed { message: message.clone() });
             }
-            // It serves no longer.
+            // The replica is no longer ready.
             _ if *before == ReplicaPhase::Running => {
                 tell(RuntimeEventKind::Started { container: container(), pid: None });
             }
@@ -302,8 +307,8 @@ impl Shared {
         }
     }
 
-    /// Tells of replicas that others end and that cannot come back here, so that the next copy starts before they are gone;
-    /// and of those that may stay after all.
+    /// Emits `Leaving` for replicas that are being evicted and cannot return to this node, so that the next
+    /// copy starts early. Also reports replicas that can stay after all.
     fn tell_leaving(&self) {
         let mut news = Vec::new();
         {
@@ -326,8 +331,9 @@ impl Shared {
         news.into_iter().for_each(|(replica, token, kind)| self.tell(&replica, token, kind));
     }
 
-    /// A pod is gone. With it are all its containers, unless its end was forced, or its node was deleted: then the API server
-    /// forgets what the kubelet has yet to end. For a replica that may run once only the guard must see that nothing is left.
+    /// Handles a deleted pod. Its containers are gone too, unless the deletion was forced or the node was
+    /// deleted: the API server then forgets a pod that the kubelet has not stopped yet. For a fenced replica,
+    /// the guard must therefore confirm that nothing is left.
     fn forget(self: &Arc<Self>, uid: &str) {
         let mut state = self.state();
         state.foreign.remove(uid);
@@ -356,11 +362,12 @@ impl Shared {
         });
     }
 
-    /// Runs that the guard knows and the API server does not: their pods were taken away while there was no agent.
+    /// Cleans up runs that the guard knows but the API server does not. Their pods were deleted while no
+    /// agent was running.
     pub(super) fn find_left_behind(self: &Arc<Self>, guarded: Vec<RunningReplica>) {
         for mut left in guarded.into_iter().filter(|run| !run.phase.is_ended()) {
             let (replica, token) = (left.workload.replica.clone(), left.workload.token);
-            // Stands for that of its pod, which nobody knows any more.
+            // A placeholder for the pod's uid, which is no longer known.
             let uid = format!("{replica}/{token}");
             let mut state = self.state();
             if state.runs.contains_key(&replica) {
@@ -375,7 +382,7 @@ impl Shared {
         }
     }
 
-    /// Nothing of a run is left.
+    /// Removes a run of which nothing is left, and emits the matching event.
     fn bury(&self, replica: &ReplicaId, uid: &str) {
         let mut state = self.state();
         if state.runs.get(replica).is_none_or(|run| run.uid.as_deref() != Some(uid)) {
@@ -402,7 +409,8 @@ impl Shared {
         self.tell(replica, run.known.workload.token, kind);
     }
 
-    /// A stop was proven while nobody knew whether there is a pod: the API server may still make it.
+    /// Remembers a run that was stopped while the creation of its pod was uncertain. The API server may still
+    /// create the pod.
     pub(super) fn may_come_late(&self, replica: &ReplicaId, token: Token) {
         let mut state = self.state();
         if state.late.len() >= LATE_MAX {
@@ -411,7 +419,7 @@ impl Shared {
         state.late.push_back((replica.clone(), token));
     }
 
-    /// Deletes a pod that runs nothing, or must not, until that is done or `run` is being stopped anyway.
+    /// Deletes a pod that is not running or must not run. Retries until that succeeds or `run` is gone.
     fn clear_away(self: &Arc<Self>, pod: &Pod, run: Option<(ReplicaId, Token)>) {
         let (shared, name, uid) = (Arc::clone(self), pod.name_any(), pod.uid());
         let namespace = pod.namespace().unwrap_or_default();
@@ -421,7 +429,7 @@ impl Shared {
                     let state = shared.state();
                     state.runs.get(replica).is_some_and(|run| run.known.workload.token == *token)
                 });
-                // Refused: it is gone, or another one has its name.
+                // A refusal means that the pod is gone, or that another pod has its name.
                 match shared.delete(&namespace, &name, uid.clone()).await {
                     Err(error) if wanted && !error.is_refusal() => tokio::time::sleep(CLEAR_RETRY).await,
                     _ => return,
@@ -431,7 +439,8 @@ impl Shared {
     }
 
     pub(super) fn tell(&self, replica: &ReplicaId, token: Token, kind: RuntimeEventKind) {
-        // A full queue: the agent asks for the list when it is restarted, and the next change is told again.
+        // If the queue is full, the event is dropped. The agent lists all replicas when it restarts, and
+        // later changes are still sent.
         if self.events.try_send(RuntimeEvent { replica: replica.clone(), token, kind }).is_err() {
             tracing::warn!(%replica, "the agent does not take what the runtime tells");
         }

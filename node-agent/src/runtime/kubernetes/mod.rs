@@ -1,18 +1,20 @@
-//! The runtime `kubernetes`: replicas are pods of this agent's node; kubelet starts and ends their containers. They are made
-//! with their node in them, in one step: no scheduler sees them, and none is left unbound when an agent dies.
+//! The `kubernetes` runtime: replicas are pods on this agent's node, and the kubelet starts and stops their
+//! containers. Pods are created already bound to the node, so no scheduler sees them and none is left unbound
+//! if the agent dies.
 //!
-//! A replica counts as stopped once its pod is gone from the API server: kubelet takes it out only after it has ended every
-//! container. Time alone proves nothing there, because kubelet goes on without the agent. So replicas that may run once only
-//! (`fence`) are refused where no guard on the node ends them in time.
+//! A replica counts as stopped once its pod is gone from the API server, because the kubelet removes a pod
+//! only after stopping all its containers. Elapsed time proves nothing, since the kubelet keeps going without
+//! the agent. Replicas that must run at most once (`fence`) are therefore refused unless a guard on the node
+//! can stop them in time.
 //!
 //! | file | concept |
 //! |---|---|
-//! | `mod` | the shell: a client, a watch, and what both have said so far |
-//! | `hearing` | what the API server tells of the node and its pods, and what follows |
-//! | `node` | what a node object says |
-//! | `pods` | what a pod says, and what it is made of |
-//! | `names` | services of Kubernetes, kept by the cluster's lead |
-//! | `fenced` | replicas that may run once only, and their guard |
+//! | `mod` | the shell: API client, watch and shared state |
+//! | `pod_watch` | watches the node and its pods, and emits runtime events |
+//! | `node` | reads capacity and taints from a Node object |
+//! | `pods` | builds pods and interprets their status |
+//! | `names` | Kubernetes Services, maintained by the cluster's lead |
+//! | `fenced` | replicas that must run at most once, and their guard |
 
 mod fenced;
 mod hearing;
@@ -50,14 +52,14 @@ pub use names::Names;
 pub use fenced::GuardPlan;
 use fenced::{Guard, Guarded, is_fenced};
 
-/// One question to the API server may take so long.
+/// Timeout of one request to the API server.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Changes asked for at the same time: each takes a connection.
+/// Maximum number of concurrent write requests. Each uses a connection.
 const CHANGES_MAX: usize = 16;
-/// A pod may take so much longer than its grace until it is gone.
+/// Time beyond its grace period that a pod may take to disappear.
 const GONE_AFTER: Duration = Duration::from_secs(20);
 
-/// Why there is no such runtime.
+/// An error in starting the Kubernetes runtime.
 #[derive(Debug, thiserror::Error)]
 #[error("node {node} of the cluster of {from}: {detail}")]
 pub struct KubernetesError {
@@ -66,24 +68,24 @@ pub struct KubernetesError {
     detail: String,
 }
 
-/// What the node has, and what pods take of it that are not ours.
+/// The node's capacity, its usage by foreign pods, and its taints.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Room {
-    /// Allocatable, as kubelet says.
+    /// Allocatable resources, as reported by the kubelet.
     pub capacity: Resources,
-    /// Requested by others.
+    /// Resources requested by foreign pods.
     pub foreign: Resources,
-    /// What keeps replicas away.
+    /// The node's taints.
     pub taints: Vec<Taint>,
 }
 
-/// See the module.
+/// The runtime that runs replicas as pods.
 #[derive(Debug)]
 pub struct KubernetesRuntime {
     shared: Arc<Shared>,
     room: watch::Receiver<Room>,
     labels: Vec<(String, String)>,
-    /// Dropped with the runtime, which ends its watch.
+    /// Dropped with the runtime, which stops the watch.
     _alive: oneshot::Sender<()>,
 }
 
@@ -92,9 +94,9 @@ struct Shared {
     node: String,
     events: mpsc::Sender<RuntimeEvent>,
     state: Mutex<State>,
-    /// That of the node, or why there is none.
+    /// The node's guard, or the reason why there is none.
     guard: Result<Guard, String>,
-    /// Changes with each thing that the watch tells.
+    /// A counter that is incremented on each watch event.
     told: watch::Sender<u64>,
     room: watch::Sender<Room>,
     changes: Semaphore,
@@ -107,8 +109,9 @@ impl std::fmt::Debug for Shared {
 }
 
 impl KubernetesRuntime {
-    /// The runtime of a node, with all of ours that runs there already, and its events. `plan` says where its guard is, without
-    /// which it takes no replicas that may run once only.
+    /// Connects to the API server and adopts the managed pods that already run on the node. Returns the
+    /// runtime and its events. `plan` locates the guard; without one, the runtime refuses replicas that must
+    /// run at most once.
     ///
     /// # Errors
     /// [`KubernetesError`].
@@ -153,24 +156,24 @@ impl KubernetesRuntime {
         Ok((Self { shared, room: room_told, labels, _alive: alive }, event_queue))
     }
 
-    /// What there is for replicas, as it changes.
+    /// Returns a receiver for the node's capacity.
     #[must_use]
     pub fn room(&self) -> watch::Receiver<Room> {
         self.room.clone()
     }
 
-    /// Keeps a service of Kubernetes for each name, while this agent leads its cluster.
+    /// Maintains a Kubernetes Service for each wanted name while this agent is the lead.
     pub fn keep_names(&self, wanted: watch::Receiver<Option<Names>>) {
         tokio::spawn(names::keep(self.shared.client.clone(), wanted));
     }
 
-    /// Who asks the API server.
+    /// Returns the client for the API server.
     #[must_use]
     pub fn client(&self) -> Client {
         self.shared.client.clone()
     }
 
-    /// Why it takes no replicas that may run once only; `None` if it does.
+    /// Returns the reason why the runtime refuses fenced replicas, or `None` if it accepts them.
     #[must_use]
     pub fn unfenced(&self) -> Option<&str> {
         self.shared.guard.as_ref().err().map(String::as_str)
@@ -183,11 +186,12 @@ impl KubernetesRuntime {
     }
 }
 
-/// An answer of the API server, or that there was none in time.
+/// Awaits a request to the API server with a timeout, and classifies its error.
 async fn answer<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, AnswerError> {
     match tokio::time::timeout(ANSWER_MAX, asked).await {
         Ok(Ok(answer)) => Ok(answer),
-        // What it says of itself, such as a time-out towards etcd, leaves open what was done.
+        // Only client errors are definite refusals. After a server error, such as an etcd timeout, the
+        // outcome is unknown.
         Ok(Err(kube::Error::Api(status))) if status.code < 500 && !matches!(status.code, 408 | 429) => {
             Err(AnswerError::Refused(status.code, status.message.clone()))
         }
@@ -209,14 +213,14 @@ impl AnswerError {
         matches!(self, Self::Refused(404, _))
     }
 
-    /// Whether it is sure that nothing was done.
+    /// Returns `true` if the request definitely had no effect.
     fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(..))
     }
 }
 
 impl Shared {
-    /// The answer to a change, once there are not too many others under way.
+    /// Sends a write request, subject to the concurrency limit.
     async fn change<T>(&self, asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, AnswerError> {
         let _turn = self.changes.acquire().await;
         answer(asked).await
@@ -226,7 +230,7 @@ impl Shared {
         Api::namespaced(self.client.clone(), workload.spec.namespace.as_str())
     }
 
-    /// Applies the pod of a run, and its namespace if there is none. May be done again. Returns the uid of the pod.
+    /// Applies the pod of a run, creating its namespace if needed. Idempotent. Returns the pod's uid.
     async fn make(&self, workload: &Workload) -> Result<Option<String>, AnswerError> {
         let pod = pods::pod_of(workload, &self.node).map_err(|reason| AnswerError::Refused(422, reason))?;
         let parameters = PatchParams::apply(pods::MANAGER).force();
@@ -238,7 +242,7 @@ impl Shared {
         }
         match made {
             Ok(pod) => Ok(pod.uid()),
-            // A namespace is not complete at once.
+            // A new namespace does not have its service account yet, so retry later.
             Err(AnswerError::Refused(403, said)) if said.contains("service account") => {
                 Err(AnswerError::None(said))
             }
@@ -246,19 +250,19 @@ impl Shared {
         }
     }
 
-    /// Nobody takes it away again: somebody else may have put something into it.
+    /// Creates a namespace. It is never deleted, because others may have put objects into it.
     async fn make_namespace(&self, name: &str) -> Result<(), AnswerError> {
         let mut namespace = Namespace::default();
         namespace.metadata.name = Some(name.to_owned());
         namespace.labels_mut().insert(pods::MANAGED_BY.to_owned(), pods::MANAGER.to_owned());
         match answer(Api::all(self.client.clone()).create(&PostParams::default(), &namespace)).await {
-            // Another agent was faster.
+            // A conflict means that another agent has created it.
             Ok(_) | Err(AnswerError::Refused(409, _)) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// Deletes a pod, unless another one has its name by now.
+    /// Deletes a pod, unless its name now belongs to another pod.
     async fn delete(&self, namespace: &str, pod: &str, uid: Option<String>) -> Result<(), AnswerError> {
         let preconditions = uid.map(|uid| Preconditions { uid: Some(uid), resource_version: None });
         let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
@@ -269,7 +273,8 @@ impl Shared {
 
 #[async_trait]
 impl Runtime for KubernetesRuntime {
-    /// The kubelet looks at containers once a second (`genericPlegRelistPeriod` in pkg/kubelet/kubelet.go), and tells later still.
+    /// The kubelet polls containers once a second (`genericPlegRelistPeriod` in pkg/kubelet/kubelet.go), and
+    /// reports changes later still.
     fn moment(&self) -> codeco_protocol::units::Micros {
         codeco_protocol::units::Micros::from_secs(3)
     }
@@ -351,7 +356,7 @@ impl Runtime for KubernetesRuntime {
         };
         match self.shared.delete(workload.spec.namespace.as_str(), &pod, uid).await {
             Ok(()) => {}
-            // Gone already: the watch may have nothing more to tell.
+            // The pod is already gone, so the watch may send no further event.
             Err(error) if error.is_missing() => {
                 self.shared.dismiss(replica, token).await?;
                 self.shared.state().runs.remove(replica);
@@ -404,7 +409,7 @@ impl Runtime for KubernetesRuntime {
         let limit = tail_bytes.min(LOG_TAIL_BYTES_MAX);
         let parameters = LogParams {
             container: Some(container.to_owned()),
-            // Lines are all one can count from the end.
+            // The API can only tail by lines, not by bytes.
             tail_lines: Some(i64::try_from(limit / 80 + 1).unwrap_or(1)),
             limit_bytes: Some(i64::try_from(8 * LOG_TAIL_BYTES_MAX).unwrap_or(i64::MAX)),
             ..LogParams::default()
@@ -428,7 +433,7 @@ impl Runtime for KubernetesRuntime {
     async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable> {
         match &self.shared.guard {
             Ok(guard) => guard.extend_lease(until).await,
-            // Nothing here needs one.
+            // Without a guard, no replica here needs a lease.
             Err(_) => Ok(()),
         }
     }

@@ -1,6 +1,6 @@
-//! Names of services in the network of a cluster: a `Service` of Kubernetes for each, with the ports of its pod spec, or
-//! headless where that names none. The cluster's lead keeps them, because it alone knows of all copies, also of those that
-//! are on their way from one node to another; agents only make pods that the selector finds.
+//! Network names for services: one Kubernetes `Service` for each, with the ports of its pod spec, or headless
+//! if there are none. The cluster's lead maintains them, because only it knows all copies, including those
+//! moving between nodes. Agents only create pods that match the selector.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,19 +15,20 @@ use tokio::sync::watch;
 use super::pods::{APP, MANAGED_BY, MANAGER, SERVICE};
 use super::{AnswerError, answer};
 
-/// Somebody may have deleted or changed one: they are looked at again after so long.
+/// Resync interval, in case a Service was changed or deleted externally.
 const LOOK_AGAIN: Duration = Duration::from_secs(300);
-/// After a failure.
+/// Retry delay after a failure.
 const RETRY: Duration = Duration::from_secs(2);
-/// What a service was made from: the API server fills in so much that the rest cannot be compared.
+/// Annotation with the spec that a Service was created from. The live spec cannot be compared, because the
+/// API server fills in many defaults.
 const MADE_FROM: &str = "codeco.he-codeco.eu/made-from";
-/// Most ports of a service.
+/// Maximum number of ports of a Service.
 const PORTS_MAX: usize = 64;
 
-/// Services with copies in this cluster, and the pod spec of each with its generation.
+/// The services with copies in this cluster, each with its generation and pod spec.
 pub type Names = BTreeMap<(Namespace, AppName, ServiceName), (u64, String)>;
 
-/// What is to be done.
+/// One reconciliation step.
 #[derive(Debug, PartialEq)]
 enum Step {
     Make(Value),
@@ -37,14 +38,15 @@ enum Step {
         name: String,
         uid: Option<String>,
     },
-    /// Another application's service has the name.
+    /// The name belongs to another application's service.
     Taken {
         name: String,
         by: String,
     },
 }
 
-/// Keeps services as `wanted` says, for as long as it says anything: `None` where this agent does not lead.
+/// Reconciles the Services with `wanted` until its sender is dropped. `None` means that this agent is not the
+/// lead.
 pub(super) async fn keep(client: Client, mut wanted: watch::Receiver<Option<Names>>) {
     let mut told = BTreeSet::new();
     loop {
@@ -96,7 +98,7 @@ async fn make(client: &Client, service: &Value, told: &mut BTreeSet<String>) -> 
         serde_json::from_value(service.clone()).map_err(|e| AnswerError::None(e.to_string()))?;
     match answer(api(client, service).create(&PostParams::default(), &object)).await {
         Ok(_) => Ok(()),
-        // Its namespace comes with its first pod.
+        // The namespace is created with its first pod, so retry later.
         Err(error) if error.is_missing() => Err(error),
         Err(error) if error.is_refusal() => {
             let name = object.name_any();
@@ -114,7 +116,7 @@ async fn change(client: &Client, service: &Value) -> Result<(), AnswerError> {
     let namespace = service["metadata"]["namespace"].as_str().unwrap_or_default();
     let parameters = PatchParams::apply(MANAGER).force();
     match answer(api(client, service).patch(name, &parameters, &Patch::Apply(service))).await {
-        // From or to a headless one: made anew.
+        // Changing to or from a headless Service requires recreating it.
         Err(AnswerError::Refused(422, _)) => {
             remove(client, namespace, name, None).await?;
             make(client, service, &mut BTreeSet::new()).await
@@ -201,7 +203,7 @@ fn service_of(namespace: &Namespace, app: &AppName, name: &ServiceName, pod_spec
     })
 }
 
-/// Each port that a container of the pod spec names, once.
+/// Returns the distinct ports of all containers in the pod spec.
 fn ports_of(pod_spec: &str) -> Vec<Value> {
     let pod: Value = serde_json::from_str(pod_spec).unwrap_or_default();
     let containers = pod["containers"].as_array().into_iter().flatten();

@@ -1,4 +1,4 @@
-//! What a node object says: no client, no clock.
+//! Reads capacity and taints from a Node object. Uses no client and no clock.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -8,16 +8,16 @@ use k8s_openapi::api::core::v1::Node;
 
 use super::pods;
 
-/// Stands for a node whose object was deleted: nothing can be started there.
+/// Synthetic taint for a node whose object was deleted, so that nothing starts there.
 const DELETED: &str = "codeco.he-codeco.eu/node-deleted";
 
-/// What pods may take of it together.
+/// Returns the node's allocatable resources.
 pub(super) fn capacity_of(node: &Node) -> Resources {
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref());
     pods::resources(allocatable.into_iter().flatten())
 }
 
-/// What keeps pods away.
+/// Returns the node's taints, including one for a cordoned node.
 pub(super) fn taints_of(node: &Node) -> Vec<Taint> {
     let spec = node.spec.as_ref();
     let is_cordoned = spec.and_then(|spec| spec.unschedulable).unwrap_or_default();
@@ -31,13 +31,13 @@ pub(super) fn taints_of(node: &Node) -> Vec<Taint> {
         Some(taint(&one.key, one.value.as_deref().unwrap_or_default(), effect))
     });
     let mut all: Vec<Taint> = cordoned.into_iter().chain(written).take(TAINTS_MAX).collect();
-    // Kubernetes marks a cordoned node with the taint as well, a little later.
+    // Deduplicate, because Kubernetes adds the same taint to a cordoned node a little later.
     all.sort();
     all.dedup();
     all
 }
 
-/// Those of a node that is no more.
+/// Returns the taints of a deleted node.
 pub(super) fn gone() -> Vec<Taint> {
     vec![taint(DELETED, "", TaintEffect::NoExecute)]
 }

@@ -1,4 +1,4 @@
-//! From a replica to its pod, and from a pod to what is known of its replica: no client, no clock.
+//! Builds the pod of a replica, and derives a replica's state from its pod. Uses no client and no clock.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -22,31 +22,32 @@ use crate::guard::pods::LABEL as FENCE_LABEL;
 use crate::guard::{ENV_REPLICA, replica_label};
 use crate::runtime::{Exit, ReplicaPhase};
 
-/// Who wrote a field, and whose a pod is.
+/// The field manager, and the value of the managed-by label.
 pub(super) const MANAGER: &str = "codeco";
-/// Marks what is ours.
+/// Label that marks the objects managed by CODECO.
 pub(super) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Label with the application.
 pub(super) const APP: &str = "app.kubernetes.io/name";
 /// Label with the service.
 pub(super) const SERVICE: &str = "app.kubernetes.io/component";
-/// Replica, token and specification, as the agent handed them to the runtime.
+/// Annotation with the replica, token and specification that the agent passed to the runtime.
 const WORKLOAD: &str = "codeco.he-codeco.eu/workload";
-/// Fields of deployments that published applications have in their pod specs, where an API server refuses them.
+/// Deployment fields that published applications have in their pod specs. The API server would reject them in
+/// a pod.
 const NOT_OF_PODS: [&str; 3] = ["replicas", "selector", "template"];
-/// Taints that end nothing of ours.
+/// Taints that every managed pod tolerates.
 const OUTLIVED: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-/// Where the kubelet looks for the last words of a container that names no other file.
+/// Default path of a container's termination message.
 const TERMINATION_MESSAGE: &str = "/dev/termination-log";
-/// Longest name of a pod whose host name is not cut.
+/// Maximum length of a pod name that is not truncated in its host name.
 const NAME_MAX: usize = 63;
-/// Largest annotation read back: what an object's annotations may take together.
+/// Maximum size of an annotation that is read back: the limit for all annotations of an object.
 const ANNOTATION_MAX: usize = 256 * 1024;
 
-/// Name of a run's pod: another run of the same replica has another one.
+/// Returns the name of a run's pod. Each run of a replica has a different name.
 pub(crate) fn name_of(workload: &Workload) -> String {
     let token = format!("{:?}", workload.token);
-    // FNV-1a: tells runs apart; nobody gains by a collision with a pod of the same replica.
+    // FNV-1a suffices to distinguish runs: there is no incentive to collide with a pod of the same replica.
     let hash = token.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
@@ -57,15 +58,15 @@ pub(crate) fn name_of(workload: &Workload) -> String {
     name.trim_end_matches('-').to_owned() + &tail
 }
 
-/// Which run of which replica a pod is, if it is one.
+/// Returns the replica and token of a managed pod.
 pub(crate) fn run_of(pod: &Pod) -> Option<(ReplicaId, Token)> {
     workload_of(pod).map(|workload| (workload.replica, workload.token))
 }
 
-/// The pod of a run, to be applied: the user's pod spec, and what makes it ours.
+/// Builds the pod of a run: the user's pod spec plus CODECO's labels, annotations and variables.
 ///
 /// # Errors
-/// Why there can be none.
+/// The pod spec is invalid, or the workload cannot be encoded.
 pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
     let (spec, replica) = (&workload.spec, &workload.replica);
     let mut pod: Value =
@@ -77,11 +78,11 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
         (ENV_NAMESPACE, spec.namespace.to_string()),
         (ENV_INDEX, replica.index.to_string()),
         (ENV_FENCING_TOKEN, workload.token.to_string()),
-        // The guard finds by it what it has not been told of.
+        // The guard uses this variable to find processes that it has not seen yet.
         (ENV_REPLICA, replica_label(replica)),
     ];
     if let Some(Checkpoint { reference, fresh }) = spec.checkpoint() {
-        // The kubelet would put variables in place of their names.
+        // Escape `$`, or the kubelet would expand variable references.
         own.push((ENV_CHECKPOINT, reference.as_str().replace('$', "$$")));
         own.push((ENV_CHECKPOINT_FRESH, fresh.to_string()));
     }
@@ -105,22 +106,24 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
         MANAGED_BY: MANAGER,
         APP: spec.app.as_str(),
         SERVICE: replica.service.as_str(),
-        // What services that come with published applications select.
+        // The label that the Services of published applications select on.
         "serviceName": replica.service.as_str(),
     });
     if spec.partition == PartitionPolicy::Fence {
-        // What the guard has ended must not be started again by the kubelet: the agent makes another pod instead.
+        // The kubelet must not restart a container that the guard has killed. The agent creates a new pod
+        // instead.
         pod["restartPolicy"] = "Never".into();
         labels[FENCE_LABEL] = node.into();
     }
     pod["schedulerName"] = MANAGER.into();
     pod["nodeName"] = node.into();
-    // The agent has looked at labels, those it was given among them, which the kubelet does not know.
+    // Remove the node selector: the agent has already checked it, also against configured labels that the
+    // kubelet does not know.
     if let Some(pod) = pod.as_object_mut() {
         pod.remove("nodeSelector");
         NOT_OF_PODS.iter().for_each(|field| drop(pod.remove(*field)));
     }
-    // What a cut-off node runs goes on: nobody but us may end it.
+    // Pods on a disconnected node keep running, so Kubernetes must not evict them. Only CODECO may stop them.
     let mut tolerations = pod["tolerations"].as_array().cloned().unwrap_or_default();
     for taint in OUTLIVED {
         tolerations.push(json!({ "key": taint, "operator": "Exists", "effect": "NoExecute" }));
@@ -142,7 +145,7 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
     }))
 }
 
-/// What a pod of ours was made from; `None` of all others.
+/// Returns the workload that a managed pod was created from, or `None` for a foreign pod.
 pub(super) fn workload_of(pod: &Pod) -> Option<Workload> {
     if pod.metadata.labels.as_ref()?.get(MANAGED_BY)? != MANAGER {
         return None;
@@ -154,7 +157,7 @@ pub(super) fn workload_of(pod: &Pod) -> Option<Workload> {
     bincode::decode_from_slice(&bytes, limit).ok().map(|(workload, _)| workload)
 }
 
-/// Where a replica is in its life, as its pod says, and how often its containers were started again.
+/// Returns the replica's phase according to its pod, and the total restart count of its containers.
 pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
     let none = PodStatus::default();
     let status = pod.status.as_ref().unwrap_or(&none);
@@ -183,8 +186,9 @@ pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
     (phase, restarts)
 }
 
-/// What the containers of a pod have left for the next copy: of several that of the first by name counts.
-/// Where one ends badly, kubelet may have put the end of its log there.
+/// Returns the container name and termination message that hold the pod's checkpoint. If there are several,
+/// the first container by name is used. Failed containers are ignored, because the kubelet may have put the
+/// end of their log there.
 pub(super) fn left_in(pod: &Pod) -> Option<(String, String)> {
     let all = pod.status.as_ref()?.container_statuses.iter().flatten();
     let ended = all.filter_map(|container| Some((container, container.state.as_ref()?.terminated.as_ref()?)));
@@ -193,11 +197,11 @@ pub(super) fn left_in(pod: &Pod) -> Option<(String, String)> {
     said.filter(|(_, message)| !message.trim().is_empty()).min()
 }
 
-/// The container that has ended and would be started again by the policy its user wrote, of a pod whose kubelet starts none
-/// again.
+/// Returns an exited container that the user's restart policy would restart. For pods that the kubelet never
+/// restarts.
 pub(super) fn to_start_again(pod: &Pod, policy: RestartPolicy) -> Option<(String, Exit)> {
     let status = pod.status.as_ref()?;
-    // Such as evicted: whoever did that does not want it here.
+    // A pod-level reason, such as eviction, means that the pod is not wanted on this node.
     if status.reason.is_some() {
         return None;
     }
@@ -216,7 +220,7 @@ pub(super) fn to_start_again(pod: &Pod, policy: RestartPolicy) -> Option<(String
     wanted.next()
 }
 
-/// What a list of Kubernetes' amounts comes to.
+/// Converts a Kubernetes resource list to `Resources`.
 pub(super) fn resources<'a>(amounts: impl IntoIterator<Item = (&'a String, &'a Quantity)>) -> Resources {
     let mut sum = Resources::default();
     for (name, Quantity(text)) in amounts {
@@ -232,7 +236,7 @@ pub(super) fn resources<'a>(amounts: impl IntoIterator<Item = (&'a String, &'a Q
     sum
 }
 
-/// What a run can live with: what its user wrote, and what every pod of ours does.
+/// Returns a run's tolerations: the user's, plus those of every managed pod.
 pub(super) fn tolerations(workload: &Workload) -> Vec<Toleration> {
     let own = OUTLIVED.map(|key| Toleration {
         key: Some(key.to_owned()),
@@ -247,17 +251,18 @@ fn has_ended(pod: &Pod) -> bool {
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-/// Why kubelet has refused a pod, or ended it for its own reasons: none of its containers runs, or will.
+/// Returns the reason why the kubelet has rejected or evicted a pod. None of its containers is running or
+/// will run.
 pub(super) fn rejection_of(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref().filter(|status| status.phase.as_deref() == Some("Failed"))?;
-    // A container that fails leaves no reason, and a deadline is the pod's own.
+    // A container failure sets no pod-level reason, and an exceeded deadline is the pod's own fault.
     let reason =
         status.reason.as_deref().filter(|reason| !reason.is_empty() && *reason != "DeadlineExceeded")?;
     let message = status.message.as_deref().unwrap_or_default();
     Some(format!("kubelet: {reason}: {message}").trim_end_matches([':', ' ']).to_owned())
 }
 
-/// What a pod takes of its node, or nothing once all its containers have ended.
+/// Returns a pod's effective resource requests, or zero once all its containers have exited.
 pub(super) fn taken_by(pod: &Pod) -> Resources {
     let Some(spec) = pod.spec.as_ref().filter(|_| !has_ended(pod)) else { return Resources::default() };
     let requests = |container: &Container| {
@@ -270,7 +275,7 @@ pub(super) fn taken_by(pod: &Pod) -> Resources {
     of_pod(spec.containers.iter().map(requests), first, &overhead)
 }
 
-/// The same of somebody else's pod, which is one of those that the node takes.
+/// Returns the requests of a foreign pod, including one of the node's pod slots.
 pub(super) fn use_of(pod: &Pod) -> Resources {
     let mut taken = taken_by(pod);
     if !has_ended(pod) {

@@ -1,16 +1,17 @@
-//! The reason for which a pod does not get ready, from the statuses of its containers.
+//! Derives the reason why a pod is not ready from the statuses of its containers.
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 
 use crate::runtime::Exit;
 
-/// Reasons for waiting that every start has (`convertToAPIContainerStatuses` in pkg/kubelet/kubelet_pods.go).
+/// Waiting reasons that occur in every normal start (`convertToAPIContainerStatuses` in
+/// pkg/kubelet/kubelet_pods.go).
 const ORDINARY: [&str; 2] = ["ContainerCreating", "PodInitializing"];
-/// Most characters of a message of the kubelet that are passed on.
+/// Maximum number of characters forwarded from a kubelet message.
 const MESSAGE_MAX: usize = 300;
 
-/// The trouble of the first container that has one. Ends count only `with_ends`: where the agent starts containers again, it
-/// reports them itself.
+/// Describes the first container with a problem. Exits are included only if `with_ends` is set, because the
+/// agent reports them itself for containers that it restarts.
 pub(super) fn of(pod: &Pod, with_ends: bool) -> Option<String> {
     let status = pod.status.as_ref()?;
     let all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
@@ -22,7 +23,7 @@ pub(super) fn of(pod: &Pod, with_ends: bool) -> Option<String> {
 
 fn waiting(container: &ContainerStatus) -> Option<String> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
-    // The last end says more than the back-off that follows it.
+    // The last exit is more informative than the `CrashLoopBackOff` that follows it.
     let reason = waiting.reason.as_deref().filter(|r| !ORDINARY.contains(r) && *r != "CrashLoopBackOff")?;
     let message: String = waiting.message.iter().flat_map(|text| text.chars()).take(MESSAGE_MAX).collect();
     Some(if message.is_empty() { format!("waits: {reason}") } else { format!("waits: {reason}: {message}") })
@@ -31,7 +32,7 @@ fn waiting(container: &ContainerStatus) -> Option<String> {
 fn ended(container: &ContainerStatus) -> Option<String> {
     let mut states = container.state.iter().chain(&container.last_state);
     let end = states.find_map(|state| state.terminated.as_ref())?;
-    // A container that has done its work and is not started again is no trouble.
+    // A container that has completed successfully and is not restarted is not a problem.
     if end.exit_code == 0 && container.restart_count == 0 {
         return None;
     }

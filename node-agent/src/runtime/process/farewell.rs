@@ -1,4 +1,4 @@
-//! Ends a guard that no agent will come back to.
+//! Shuts down a guard whose agent will not return.
 
 use std::io;
 use std::path::Path;
@@ -9,12 +9,14 @@ use tokio::time::timeout;
 use super::launch::{self, ConnectError, Guard};
 use crate::guard::messages::{Answer, FromGuard, Request, RequestBody};
 
-/// Stops everything under the guard of a state folder, each replica with its grace, and ends the guard. For when the
-/// folder's agent is gone and will not be started again: a guard alone keeps what may run without an agent. Returns
-/// whether there was a guard.
+/// Stops all replicas under the guard of a state folder, each with its grace period, and shuts the guard
+/// down. Returns `true` if there was a guard.
+///
+/// Use this when the folder's agent is gone permanently. Otherwise the guard keeps running the replicas that
+/// need no agent.
 ///
 /// # Errors
-/// [`ConnectError::Timeout`]: the guard did not end in time; it goes on stopping.
+/// [`ConnectError::Timeout`]: the guard did not exit in time. It continues stopping its replicas.
 pub async fn end_guard(state_folder: &Path, time_max: Duration) -> Result<bool, ConnectError> {
     timeout(time_max, until_gone(state_folder)).await.unwrap_or_else(|_| {
         let reason = format!("it has not stopped everything within {time_max:?}");
@@ -26,7 +28,7 @@ async fn until_gone(state_folder: &Path) -> Result<bool, ConnectError> {
     let mut found = false;
     while let Some(mut guard) = launch::find(state_folder).await? {
         found = true;
-        // A connection that breaks here is a guard that ends: the next look says whether it has.
+        // A broken connection suggests that the guard is exiting. The next connection attempt confirms that.
         let _ = shut_down(&mut guard).await;
     }
     Ok(found)

@@ -17,20 +17,20 @@ use super::ProcessOptions;
 use crate::guard::messages::{Answer, FromGuard, HELLO_KNOWS_UNREADY, Request, RequestBody, VERSION};
 use crate::guard::{EXIT_LOCKED, FRAME_LEN_MAX, GuardOptions, READY_LINE, decode, encode, socket};
 
-/// How long finding or starting a guard may take. A new guard first kills what a former one has left.
+/// Timeout for finding or starting a guard. A new guard first kills the processes of an earlier one.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
-/// How long a guard that is connected to may take to say welcome.
+/// Timeout for a connected guard's answer to the hello.
 const HELLO_TIME_MAX: Duration = Duration::from_secs(5);
-/// How long one message may take to be written.
+/// Timeout for writing one message.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
-/// Pause while one guard goes and another cannot come yet.
+/// Retry delay while one guard is exiting and the next cannot start yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Size at which the guard's own log is begun anew.
+/// Size at which the guard's own log is truncated.
 const LOG_LEN_MAX: u64 = 256 * 1024;
 const LOG_FILE: &str = "guard.log";
 const CHUNK_LEN: usize = 16 * 1024;
 
-/// Why there is no guard to talk to. Nothing was changed on the node.
+/// The reason why no guard could be reached. Nothing was changed on the node.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// The state folder cannot be used.
@@ -38,7 +38,7 @@ pub enum ConnectError {
     Folder {
         /// The folder.
         folder: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The guard's program cannot be run.
@@ -46,23 +46,23 @@ pub enum ConnectError {
     Spawn {
         /// Program and arguments.
         command: String,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The guard ended at once.
+    /// The guard exited right after starting.
     #[error("the guard ended at once with {status}; its reason is at the end of {}", log.display())]
     Ended {
-        /// How it ended.
+        /// Exit status.
         status: String,
-        /// Its log.
+        /// Path of the guard's log.
         log: PathBuf,
     },
-    /// The guard does not speak our language.
+    /// The guard's answer to the hello was unexpected, for example because of a different protocol version.
     #[error(
         "the guard gave a wrong answer to hello: {found}; stop its replicas and end it, then start again"
     )]
     Hello {
-        /// What it said.
+        /// The answer received.
         found: String,
     },
     /// The guard exists and does not answer.
@@ -70,17 +70,17 @@ pub enum ConnectError {
     Timeout {
         /// The folder.
         folder: PathBuf,
-        /// What was last seen.
+        /// The last failure observed.
         reason: String,
     },
 }
 
-/// A guard that has said welcome.
+/// A connection to a guard that has answered the hello.
 #[derive(Debug)]
 pub(super) struct Guard {
     stream: UnixStream,
     buffer: Vec<u8>,
-    /// Another one than before: another process, and everything of the former is dead.
+    /// Id of the guard process. A new id means that all processes of the previous guard are dead.
     pub(super) instance: u128,
 }
 
@@ -93,7 +93,7 @@ impl Guard {
             .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "the guard does not read")))
     }
 
-    /// Reads one message. May be cancelled without losing anything.
+    /// Reads one message. Cancel safe.
     pub(super) async fn receive(&mut self) -> io::Result<FromGuard> {
         loop {
             if let Some(message) = decode(&mut self.buffer).map_err(io::Error::other)? {
@@ -133,7 +133,7 @@ pub(super) async fn find(folder: &Path) -> Result<Option<Guard>, ConnectError> {
             Ok(stream) => match timeout(HELLO_TIME_MAX, say_hello(stream)).await {
                 Ok(Ok(guard)) => return Ok(Some(guard)),
                 Ok(Err(HelloError::Wrong(found))) => return Err(ConnectError::Hello { found }),
-                // It ended in this moment, or a newer agent took its place in the queue.
+                // The guard has just exited, or a newer agent's connection has replaced this one.
                 Ok(Err(HelloError::Closed(error))) => format!("it closed the connection: {error}"),
                 Err(_) => "it does not say welcome; is its process stopped?".into(),
             },
@@ -171,7 +171,8 @@ async fn say_hello(stream: UnixStream) -> Result<Guard, HelloError> {
     }
 }
 
-/// Starts a guard and waits until it can be connected to. That another one holds the folder is fine.
+/// Starts a guard and waits until it accepts connections. It is not an error if another guard holds the
+/// folder.
 async fn start(options: &ProcessOptions) -> Result<(), ConnectError> {
     let log_file = options.state_folder.join(LOG_FILE);
     let log = open_log(&options.state_folder, &log_file)
@@ -190,7 +191,7 @@ async fn start(options: &ProcessOptions) -> Result<(), ConnectError> {
         .guard_command
         .split_first()
         .ok_or_else(|| spawn_error(io::Error::new(io::ErrorKind::InvalidInput, "the command is empty")))?;
-    // Not a process group of its own: the guard makes itself the leader of a session, which a group leader cannot.
+    // Do not create a process group: the guard calls `setsid`, which fails for a group leader.
     let mut child = Command::new(program)
         .args(first)
         .args(arguments.to_args())
@@ -202,11 +203,11 @@ async fn start(options: &ProcessOptions) -> Result<(), ConnectError> {
     let mut line = String::new();
     if let Some(stdout) = child.stdout.take() {
         let mut stdout = BufReader::new(stdout.take(READY_LINE.len() as u64));
-        // A guard that says nothing in time is found out by the connection that follows.
+        // A timeout here is caught by the checks that follow.
         let _ = timeout(CONNECT_TIME_MAX, stdout.read_line(&mut line)).await;
     }
     if line == READY_LINE {
-        // The child is reaped by tokio when it ends, and never killed by us.
+        // Tokio reaps the child when it exits. It is never killed from here.
         return Ok(());
     }
     let ended = |status: String| ConnectError::Ended { status, log: log_file.clone() };

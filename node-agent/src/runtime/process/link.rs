@@ -1,4 +1,4 @@
-//! Keeps the connection to the guard: sends requests, hands out answers and events, reconnects.
+//! Maintains the connection to the guard: sends requests, delivers answers and events, and reconnects.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,12 +15,12 @@ use super::reconcile::Told;
 use crate::guard::messages::{Answer, FromGuard, Request, RequestBody};
 use crate::runtime::{REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent};
 
-/// Shortest and longest pause before another try to reach the guard.
+/// Minimum and maximum delay between reconnection attempts.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// How often a full event queue is looked at again.
+/// Interval for checking if a full event queue has room again.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
-/// How long a guard that has said it ends may take to be gone.
+/// Time for a guard to exit after it has confirmed its shutdown.
 const END_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// One request of a caller.
@@ -30,11 +30,11 @@ pub(super) struct Command {
     pub(super) reply: oneshot::Sender<Response>,
 }
 
-/// What the guard answered.
+/// The guard's answer to a request.
 #[derive(Debug)]
 pub(super) struct Response {
     pub(super) answer: Answer,
-    /// The replicas of a list's page.
+    /// The replicas of one page of a listing.
     pub(super) parts: Vec<RunningReplica>,
 }
 
@@ -42,14 +42,14 @@ pub(super) struct Response {
 struct Pending {
     body: RequestBody,
     parts: Vec<RunningReplica>,
-    /// `None`: asked by the link itself.
+    /// `None` for requests that the link sends itself.
     reply: Option<oneshot::Sender<Response>>,
 }
 
-/// Why the link goes on or ends.
+/// The link's next step.
 enum Next {
     GoOn,
-    /// The guard has ended as asked, another agent is in charge, or nobody is interested any more.
+    /// The guard has shut down as requested, another agent has taken over, or the runtime was dropped.
     End,
 }
 
@@ -59,16 +59,16 @@ pub(super) struct Link {
     guard: Guard,
     commands: mpsc::Receiver<Command>,
     events: mpsc::Sender<RuntimeEvent>,
-    /// Sent and not answered. Requests are idempotent: they are sent again on the next connection.
+    /// Requests that are sent but not answered. They are idempotent, and are resent after a reconnect.
     pending: BTreeMap<u64, Pending>,
     request_count: u64,
     lease_until: BootTime,
     told: Told,
-    /// Whether the first list has been seen, which is not told as events.
+    /// True once the first listing has arrived. That listing produces no events.
     begun: bool,
-    /// The guard was replaced since the last complete list.
+    /// True if the guard was replaced since the last complete listing.
     guard_changed: bool,
-    /// Some event did not fit the queue, or may have been missed.
+    /// True if an event did not fit into the queue, or may have been missed.
     behind: bool,
     listed: Vec<RunningReplica>,
 }
@@ -119,7 +119,8 @@ impl Link {
         tokio::select! {
             command = self.commands.recv() => match command {
                 None => Ok(Next::End),
-                // Whoever has given up asks again, and not for this any more.
+                // Skip the request of a caller that has given up. The caller sends a new one if it still
+                // needs it.
                 Some(Command { reply, .. }) if reply.is_closed() => Ok(Next::GoOn),
                 Some(Command { body, reply }) => self.request(body, Some(reply)).await,
             },
@@ -143,7 +144,7 @@ impl Link {
         }
         self.request_count += 1;
         let request = Request { id: self.request_count, body };
-        // Callers give up after a while: their requests go with them.
+        // Drop the pending requests of callers that have given up.
         self.pending.retain(|_, pending| !pending.reply.as_ref().is_some_and(oneshot::Sender::is_closed));
         if let Err(error) = crate::guard::encode(&request) {
             if let Some(reply) = reply {
@@ -198,7 +199,7 @@ impl Link {
         let ends = answer == Answer::ShuttingDown(true);
         if ends {
             let gone = async { while self.guard.receive().await.is_ok() {} };
-            // It said that nothing runs; a guard that takes longer to be gone does no harm.
+            // The guard has confirmed that nothing runs, so a slow exit is harmless.
             let _ = tokio::time::timeout(END_TIME_MAX, gone).await;
         }
         match (reply, answer) {
@@ -218,7 +219,7 @@ impl Link {
         Ok(if ends { Next::End } else { Next::GoOn })
     }
 
-    /// Tells what is missing, given a complete list.
+    /// Emits the events that the agent has missed, based on a complete listing.
     fn catch_up(&mut self) {
         let listed = std::mem::take(&mut self.listed);
         self.behind = false;
@@ -228,7 +229,7 @@ impl Link {
         for event in self.told.missing(&listed, !self.guard_changed) {
             self.tell(event);
         }
-        // Until all is told, the reason for what is missing stays the same.
+        // Keep the flag until all missed events are delivered, so that they are attributed to the same cause.
         self.guard_changed &= self.behind;
     }
 
@@ -239,7 +240,7 @@ impl Link {
                 place.send(event);
             }
             Err(TrySendError::Full(())) => self.behind = true,
-            // Nobody listens to events; requests are served all the same.
+            // The event receiver was dropped. Requests are still served.
             Err(TrySendError::Closed(())) => {}
         }
     }
@@ -268,7 +269,8 @@ impl Link {
         }
     }
 
-    /// Brings a new connection up to date: lease, then what runs, then what was not answered.
+    /// Brings a new connection up to date: sends the lease, requests a listing, then resends unanswered
+    /// requests.
     async fn repeat(&mut self) -> io::Result<()> {
         let pending = std::mem::take(&mut self.pending);
         self.listed.clear();

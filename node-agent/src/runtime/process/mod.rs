@@ -1,4 +1,5 @@
-//! The process runtime: runs containers' commands as plain processes, by way of the [`guard`](crate::guard).
+//! The process runtime: runs the commands of containers as plain processes, through the
+//! [`guard`](crate::guard).
 
 mod farewell;
 mod launch;
@@ -29,11 +30,11 @@ pub use farewell::end_guard;
 pub use launch::ConnectError;
 use link::{Command, Link, Response};
 
-/// Requests waiting for the guard at most.
+/// Capacity of the queue of requests to the guard.
 const COMMAND_QUEUE_LEN: usize = 256;
-/// How long the guard may take for an answer.
+/// Timeout for an answer from the guard.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// What a stop may take beyond its grace before it is reported as not proven.
+/// Time beyond the grace period after which a stop is reported as not proven.
 const PROOF_TIME_MAX: Micros = Micros::from_secs(10);
 
 /// Settings of the process runtime.
@@ -41,20 +42,21 @@ const PROOF_TIME_MAX: Micros = Micros::from_secs(10);
 pub struct ProcessOptions {
     /// The guard's folder: one guard, and so one node, per folder.
     pub state_folder: PathBuf,
-    /// What workloads see as `CODECO_NODE`.
+    /// The value of `CODECO_NODE` in workloads.
     pub node: NodeName,
-    /// Program and first arguments that end up in [`guard::run`](crate::guard::run); the guard's arguments follow.
+    /// Command line that runs [`guard::run`](crate::guard::run). The guard's arguments are appended.
     pub guard_command: Vec<OsString>,
-    /// Program and first arguments that end up in [`guard::shim`](crate::guard::shim).
+    /// Command line that runs [`guard::shim`](crate::guard::shim).
     pub shim_command: Vec<OsString>,
-    /// Socket of a container runtime: the guard looks after its pods, not after processes of its own.
+    /// Socket of a container runtime. If set, the guard watches that runtime's pods instead of its own
+    /// processes.
     pub cri: Option<PathBuf>,
-    /// How long a guard without agent and without anything that runs stays. Default 10 s.
+    /// Time after which a guard without an agent and without running replicas exits. Default 10 s.
     pub idle_after: Duration,
 }
 
 impl ProcessOptions {
-    /// Options with the default of `idle_after`.
+    /// Creates options with the default `idle_after`.
     #[must_use]
     pub fn new(
         state_folder: PathBuf,
@@ -73,13 +75,13 @@ pub struct ProcessRuntime {
     state_folder: PathBuf,
     shim_command: Vec<OsString>,
     commands: mpsc::Sender<Command>,
-    /// How long each replica may take to stop, as far as known here.
+    /// The grace period of each known replica.
     graces: Mutex<BTreeMap<ReplicaId, Micros>>,
 }
 
 impl ProcessRuntime {
-    /// Connects to the guard of the state folder, or starts one. What it runs already is told by
-    /// [`list`](Runtime::list), not by events.
+    /// Connects to the guard of the state folder, or starts one. Replicas that are already running appear in
+    /// [`list`](Runtime::list), but produce no events.
     ///
     /// # Errors
     /// [`ConnectError`].
@@ -96,11 +98,11 @@ impl ProcessRuntime {
         Ok((Self { state_folder, shim_command, commands, graces: Mutex::default() }, event_queue))
     }
 
-    /// Ends the guard. With `stop_all` every replica is stopped first, each with its grace; without, a guard under
-    /// which something runs stays, and the answer is `false`.
+    /// Shuts the guard down. With `stop_all`, every replica is stopped first, each with its grace period.
+    /// Without it, a guard with running replicas stays, and the result is `false`.
     ///
     /// # Errors
-    /// [`Unavailable`]: the guard may or may not have ended.
+    /// [`Unavailable`]: the guard may or may not have exited.
     pub async fn shutdown(&self, stop_all: bool) -> Result<bool, Unavailable> {
         self.list().await?;
         let grace = self.graces().values().max().copied().unwrap_or_default();

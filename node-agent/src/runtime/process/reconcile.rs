@@ -1,4 +1,4 @@
-//! What the agent has been told about each replica, and what it still has to be told.
+//! Tracks the state reported to the agent for each replica, and computes the events that it has missed.
 
 use std::collections::BTreeMap;
 
@@ -7,18 +7,18 @@ use codeco_protocol::token::Token;
 
 use crate::runtime::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
-/// The state the agent knows, event by event.
+/// The token and phase of each replica, as last reported to the agent.
 #[derive(Debug, Default)]
 pub(super) struct Told(BTreeMap<ReplicaId, (Token, ReplicaPhase)>);
 
 impl Told {
-    /// Takes what the agent will learn by itself, from a list.
+    /// Sets the baseline from a listing, which the agent fetches itself.
     pub(super) fn begin_with(&mut self, listed: &[RunningReplica]) {
         let entry = |r: &RunningReplica| (r.workload.replica.clone(), (r.workload.token, r.phase.clone()));
         self.0 = listed.iter().map(entry).collect();
     }
 
-    /// The agent has been told.
+    /// Records an event that was delivered to the agent.
     pub(super) fn note(&mut self, event: &RuntimeEvent) {
         let phase = match &event.kind {
             RuntimeEventKind::Started { .. } => match self.0.get(&event.replica) {
@@ -39,8 +39,8 @@ impl Told {
         self.0.insert(event.replica.clone(), (event.token, phase));
     }
 
-    /// What the agent has not been told yet, given what runs now. `same_guard`: whether the guard is still the one
-    /// that everything was started by.
+    /// Returns the events that the agent has missed, given the current listing. `same_guard` is true if the
+    /// guard that started the replicas is still the current one.
     pub(super) fn missing(&self, listed: &[RunningReplica], same_guard: bool) -> Vec<RuntimeEvent> {
         let runs: BTreeMap<&ReplicaId, &RunningReplica> =
             listed.iter().map(|listed| (&listed.workload.replica, listed)).collect();

@@ -1,4 +1,4 @@
-//! How long to wait before something that has ended is started again.
+//! Exponential back-off between restarts of a container.
 
 use codeco_protocol::units::Micros;
 
@@ -6,10 +6,10 @@ use codeco_protocol::units::Micros;
 const MIN: Micros = Micros::from_millis(100);
 /// Longest wait before a restart.
 const MAX: Micros = Micros::from_secs(30);
-/// What ran this long is taken for healthy: its next wait is the shortest again.
+/// A run of this length counts as healthy and resets the back-off.
 const HEALTHY_AFTER: Micros = Micros::from_secs(10);
 
-/// See the module.
+/// The restart back-off of one container.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct BackOff {
     /// Restarts without a healthy run in between.
@@ -17,7 +17,7 @@ pub(crate) struct BackOff {
 }
 
 impl BackOff {
-    /// The wait after a run of this length.
+    /// Returns the delay before the next restart, after a run of length `ran`.
     pub(crate) fn next(&mut self, ran: Micros) -> Micros {
         if ran >= HEALTHY_AFTER {
             self.failures = 0;

@@ -1,13 +1,14 @@
-//! The rules every runtime follows, as a pure state machine: no clock, no processes.
+//! The rules that every runtime follows, as a pure state machine without clock or processes.
 //!
-//! The shell feeds what happened (`handle_*`), carries out the [`Action`]s it is given and calls
+//! The shell passes in events (`handle_*`), carries out the resulting [`Action`]s and calls
 //! [`Supervisor::handle_time`] at [`Supervisor::deadline`]. Its duties:
 //! - An [`Action::Spawn`] MUST be answered by [`Supervisor::handle_spawned`] or
 //!   [`Supervisor::handle_spawn_failed`].
-//! - After `handle_spawned`, [`Supervisor::handle_not_runnable`], or [`Supervisor::handle_running`] and
-//!   [`Supervisor::handle_unready`] any number of times, then exactly one [`Supervisor::handle_exited`] and, once nothing that the container has started is left,
-//!   exactly one [`Supervisor::handle_gone`]. The shell MUST kill what the main process leaves behind.
-//! - An [`Action::Signal`] MUST reach everything the container has started.
+//! - After `handle_spawned`, the shell calls either [`Supervisor::handle_not_runnable`], or
+//!   [`Supervisor::handle_running`] and [`Supervisor::handle_unready`] any number of times. Exactly one
+//!   [`Supervisor::handle_exited`] follows and, once no process of the container is left, exactly one
+//!   [`Supervisor::handle_gone`]. The shell MUST kill any processes that outlive the main process.
+//! - An [`Action::Signal`] MUST reach all processes of the container.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -28,12 +29,12 @@ use super::{Exit, REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent, StartError, S
 pub(crate) use back_off::BackOff;
 use replica::{Cause, Replica};
 
-/// Containers of one replica at most.
+/// Maximum number of containers per replica.
 pub(crate) const CONTAINER_COUNT_MAX: usize = 32;
-/// Callers waiting for the stop of one replica at most.
+/// Maximum number of callers waiting for the stop of one replica.
 const WAITER_COUNT_MAX: usize = 64;
 
-/// One container of one replica. No token: a replica has one run at a time.
+/// Identifies one container of one replica. It needs no token, because a replica has one run at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Slot {
     /// The replica.
@@ -42,34 +43,34 @@ pub(crate) struct Slot {
     pub(crate) container: usize,
 }
 
-/// How hard a container is told to end.
+/// The signal that stops a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Signal {
-    /// SIGTERM: it may clean up.
+    /// SIGTERM: the container may clean up.
     Terminate,
-    /// SIGKILL: at once.
+    /// SIGKILL: the container stops immediately.
     Kill,
 }
 
-/// What the shell has to do, in this order.
+/// An action for the shell. Actions must be carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Start the container's program.
     Spawn(Slot),
-    /// Signal everything the container has started.
+    /// Signal all processes of the container.
     Signal(Slot, Signal),
-    /// Tell the agent.
+    /// Send an event to the agent.
     Event(RuntimeEvent),
-    /// Tell the caller who gave this number to [`Supervisor::handle_stop`] that the stop is proven.
+    /// Notify the caller that passed this number to [`Supervisor::handle_stop`] that the stop is confirmed.
     StopProven(u64),
 }
 
-/// Why a container could not be started.
+/// The reason why a container could not be started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SpawnFailure {
-    /// Trying again cannot help.
+    /// Retrying cannot help.
     Permanent(String),
-    /// The machine is short of something; trying again may help.
+    /// The machine is short of a resource. Retrying may help.
     Transient(String),
 }
 
@@ -81,27 +82,27 @@ pub(crate) struct Supervisor {
 }
 
 impl Supervisor {
-    /// End of the node's lease; zero if there never was one.
+    /// Returns the expiry of the node's lease, or zero if there never was one.
     pub(crate) fn lease_until(&self) -> BootTime {
         self.lease_until
     }
 
-    /// Everything taken over and not stopped yet, ordered by replica.
+    /// Lists all replicas that were started and not stopped yet, ordered by id.
     pub(crate) fn list(&self) -> impl Iterator<Item = RunningReplica> + '_ {
         self.list_from(Bound::Unbounded)
     }
 
-    /// The same, beginning somewhere.
+    /// Like `list`, but starts at `from`.
     pub(crate) fn list_from(&self, from: Bound<ReplicaId>) -> impl Iterator<Item = RunningReplica> + '_ {
         self.replicas.range((from, Bound::Unbounded)).map(|(_, replica)| replica.describe())
     }
 
-    /// What `slot`'s replica was started with.
+    /// Returns the workload of `slot`'s replica.
     pub(crate) fn workload(&self, slot: &Slot) -> Option<&Workload> {
         self.replicas.get(&slot.replica).map(|replica| &replica.workload)
     }
 
-    /// Whether something runs or will be started.
+    /// Returns `true` if any replica is running or will be started.
     pub(crate) fn is_active(&self) -> bool {
         self.replicas.values().any(|replica| !replica.is_over())
     }
@@ -141,8 +142,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Takes over what a former supervisor had allowed to run: it may run already, so it is taken even where the lease has
-    /// ended, which then ends it.
+    /// Adopts a workload that an earlier supervisor had allowed to run. It may be running already, so it is
+    /// accepted even if the lease has expired, and is then killed as usual.
     pub(crate) fn handle_heir(&mut self, now: BootTime, workload: Workload, out: &mut Vec<Action>) {
         self.replicas.insert(workload.replica.clone(), Replica::start(now, workload, out));
     }
@@ -177,7 +178,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Stops every replica, each with its grace.
+    /// Stops every replica, each with its grace period.
     pub(crate) fn handle_stop_all(&mut self, now: BootTime, out: &mut Vec<Action>) {
         let all: Vec<ReplicaId> = self.replicas.keys().cloned().collect();
         for replica in all {
@@ -193,16 +194,16 @@ impl Supervisor {
         self.lease_until = self.lease_until.max(until);
     }
 
-    /// When [`Supervisor::handle_time`] has to be called next.
+    /// Returns the time at which [`Supervisor::handle_time`] must be called next.
     pub(crate) fn deadline(&self) -> Option<BootTime> {
         let lease = |replica: &Replica| replica.must_die_at_lease_end().then_some(self.lease_until);
         self.replicas.values().flat_map(|replica| [replica.deadline(), lease(replica)]).flatten().min()
     }
 
-    /// Time has passed: leases end, graces end, back-offs end.
+    /// Handles expired leases, grace periods and back-offs.
     pub(crate) fn handle_time(&mut self, now: BootTime, out: &mut Vec<Action>) {
         let lease_over = now >= self.lease_until;
-        // Kills first, over all replicas: nothing that takes long may come between a lease's end and the last kill.
+        // Issue all kills first, so that nothing slow comes between lease expiry and the last kill.
         for replica in self.replicas.values_mut() {
             if lease_over && replica.must_die_at_lease_end() {
                 replica.end(Cause::LeaseExpired, Signal::Kill, out);
@@ -213,7 +214,7 @@ impl Supervisor {
         }
     }
 
-    /// The container's process exists.
+    /// Handles the creation of the container's process.
     pub(crate) fn handle_spawned(
         &mut self,
         now: BootTime,
@@ -224,7 +225,7 @@ impl Supervisor {
         self.with(slot, out, |replica, out| replica.handle_spawned(now, slot.container, pid, out));
     }
 
-    /// The container's process could not be made.
+    /// Handles a failure to create the container's process.
     pub(crate) fn handle_spawn_failed(
         &mut self,
         now: BootTime,
@@ -235,27 +236,28 @@ impl Supervisor {
         self.with(slot, out, |replica, out| replica.handle_spawn_failed(now, slot.container, failure, out));
     }
 
-    /// The container runs its own program, and its probes pass.
+    /// Handles the report that the container's program is running and its probes pass.
     pub(crate) fn handle_running(&mut self, slot: &Slot, out: &mut Vec<Action>) {
         self.with(slot, out, |replica, out| replica.handle_running(slot.container, out));
     }
 
-    /// A probe of the container fails.
+    /// Handles a failing probe.
     pub(crate) fn handle_unready(&mut self, slot: &Slot, message: String, out: &mut Vec<Action>) {
         self.with(slot, out, |replica, out| replica.handle_unready(slot.container, message, out));
     }
 
-    /// The node lacks something that the container needs, such as its program. Time may mend that, or another node.
+    /// Handles a container that lacks something on this node, such as its program. It may succeed later, or
+    /// on another node.
     pub(crate) fn handle_not_runnable(&mut self, slot: &Slot, message: String, out: &mut Vec<Action>) {
         self.with(slot, out, |replica, out| replica.handle_not_runnable(slot.container, message, out));
     }
 
-    /// The container's main process ended.
+    /// Handles the exit of the container's main process.
     pub(crate) fn handle_exited(&mut self, slot: &Slot, exit: Exit, out: &mut Vec<Action>) {
         self.with(slot, out, |replica, out| replica.handle_exited(slot.container, exit, out));
     }
 
-    /// Nothing the container has started is left.
+    /// Handles the confirmation that no process of the container is left.
     pub(crate) fn handle_gone(&mut self, now: BootTime, slot: &Slot, out: &mut Vec<Action>) {
         self.with(slot, out, |replica, out| replica.handle_gone(now, slot.container, out));
     }

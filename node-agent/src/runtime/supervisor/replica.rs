@@ -1,4 +1,4 @@
-//! One replica: its containers from start to end.
+//! The state machine of one replica and its containers.
 
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{RestartPolicy, Workload};
@@ -7,10 +7,11 @@ use super::back_off::BackOff;
 use super::{Action, Signal, Slot, SpawnFailure, is_fenced};
 use crate::runtime::{Exit, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
-/// Starts in a row that a node lacks something for, some 13 s of back-off, after which another node is to try.
+/// Number of consecutive starts that may fail because the node lacks something (about 13 s of back-off). The
+/// replica is then rejected, so that another node can try.
 const FAILED_STARTS_MAX: u32 = 8;
 
-/// Why a replica ends.
+/// The reason why a replica ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Cause {
     Finished,
@@ -23,7 +24,7 @@ pub(super) enum Cause {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum State {
     Alive,
-    /// Told to end; killed at `kill_at`, `None` once killed.
+    /// Terminating. It is killed at `kill_at`, which is `None` once the kill was sent.
     Ending {
         cause: Cause,
         kill_at: Option<BootTime>,
@@ -35,12 +36,12 @@ enum State {
 enum ContainerState {
     /// The shell has been asked for a process.
     Spawning,
-    /// The process exists but does not run the container's program yet, or a probe does not pass.
+    /// The process exists, but is not running the container's program yet, or a probe is failing.
     Starting,
     Running,
-    /// The main process ended; what it left behind is being killed.
+    /// The main process has exited, and the remaining processes are being killed.
     Draining(Exit),
-    /// Started again then.
+    /// Waiting for a restart at this time.
     Waiting(BootTime),
     Over(Exit),
 }
@@ -51,9 +52,9 @@ struct Container {
     pid: Option<u32>,
     since: BootTime,
     back_off: BackOff,
-    /// Why the present start has not come to its program.
+    /// The reason why the current start could not run the program.
     lack: Option<String>,
-    /// Such starts in a row.
+    /// Number of consecutive starts that could not run the program.
     failed_starts: u32,
 }
 
@@ -92,17 +93,17 @@ impl Replica {
         replica
     }
 
-    /// Whether nothing runs and nothing will be started.
+    /// Returns `true` if nothing is running and nothing will be started.
     pub(super) fn is_over(&self) -> bool {
         matches!(self.state, State::Over(_))
     }
 
-    /// Whether it is over and no longer this node's.
+    /// Returns `true` if the replica has ended and no longer belongs to this node.
     pub(super) fn is_stopped(&self) -> bool {
         matches!(self.state, State::Over(Cause::Stopped | Cause::Rejected(_)))
     }
 
-    /// Whether the end of the lease still has something to kill here.
+    /// Returns `true` if the replica must be killed when the lease expires.
     pub(super) fn must_die_at_lease_end(&self) -> bool {
         is_fenced(&self.workload)
             && match self.state {
@@ -140,7 +141,8 @@ impl Replica {
         }
     }
 
-    /// Stops it with its grace; a replica that ends for another reason becomes a stopped one.
+    /// Stops the replica with its grace period. If it is already ending for another reason, the cause becomes
+    /// `Stopped`.
     pub(super) fn stop(&mut self, now: BootTime, out: &mut Vec<Action>) {
         match &mut self.state {
             State::Alive => self.end_with_grace(now, Cause::Stopped, out),
@@ -158,7 +160,8 @@ impl Replica {
         self.finish_if_gone(out);
     }
 
-    /// Ends it for `cause`, unless it is ending already; a kill overrides a grace.
+    /// Ends the replica for `cause`. If it is already ending, the earlier cause is kept, but the grace period
+    /// is cut short.
     pub(super) fn end(&mut self, cause: Cause, signal: Signal, out: &mut Vec<Action>) {
         match &mut self.state {
             State::Alive => self.state = State::Ending { cause, kill_at: None },
@@ -182,7 +185,7 @@ impl Replica {
         container.since = now;
         let container = self.name(index);
         out.push(self.event(RuntimeEventKind::Started { container, pid }));
-        // It was told to end while its process was being made: that signal may have found nobody.
+        // A stop was ordered while the process was being created, so the earlier signal may have missed it.
         if let State::Ending { kill_at, .. } = self.state {
             let signal = if kill_at.is_some() { Signal::Terminate } else { Signal::Kill };
             out.push(Action::Signal(self.slot(index), signal));
@@ -229,7 +232,7 @@ impl Replica {
     }
 
     pub(super) fn handle_not_runnable(&mut self, index: usize, message: String, out: &mut Vec<Action>) {
-        // Its other containers may have done work that must not be done again.
+        // Fail instead of retrying: the other containers may have done work that must not be repeated.
         if self.workload.spec.restart == RestartPolicy::Never && self.containers.len() > 1 {
             return self.end(Cause::Failed(message), Signal::Kill, out);
         }
@@ -243,7 +246,7 @@ impl Replica {
         let Some(container) = self.containers.get_mut(index) else { return };
         container.state = ContainerState::Draining(exit);
         container.pid = None;
-        // An exit status would hide what is lacking.
+        // Do not report the exit status after a failed start; it would hide the real reason.
         if container.lack.is_none() {
             let container = self.name(index);
             out.push(self.event(RuntimeEventKind::Exited { container, exit }));
@@ -273,13 +276,13 @@ impl Replica {
         let delay = container.back_off.next(now.since(container.since));
         container.state = ContainerState::Waiting(now + delay);
         self.restarts = self.restarts.saturating_add(1);
-        // It is ready again once all its containers run again.
+        // The replica becomes ready again once all its containers are running.
         self.ready = false;
         let container = self.name(index);
         out.push(self.event(RuntimeEventKind::Restarting { container, delay }));
     }
 
-    /// All containers ended by themselves: well or not?
+    /// Once all containers have exited on their own, ends the replica as finished or failed.
     fn conclude(&mut self, out: &mut Vec<Action>) {
         let exits = || self.containers.iter().enumerate().filter_map(|(i, c)| Some((i, c.over()?)));
         if exits().count() < self.containers.len() {
@@ -319,11 +322,11 @@ impl Replica {
                 ContainerState::Waiting(_) => {
                     self.containers[index].state = ContainerState::Over(Exit::Code(0));
                 }
-                // A start may take long, and must not come to its program then.
+                // Signal a pending start too: it may be slow, and must not reach its program.
                 ContainerState::Spawning | ContainerState::Starting | ContainerState::Running => {
                     out.push(Action::Signal(self.slot(index), signal));
                 }
-                // The shell kills what is left of a draining one.
+                // The shell already kills the remaining processes of a draining container.
                 ContainerState::Draining(_) | ContainerState::Over(_) => {}
             }
         }
@@ -376,7 +379,7 @@ impl Replica {
 }
 
 impl Container {
-    /// Whether it serves, or has done its work.
+    /// Returns `true` if the container is running or has exited successfully.
     fn is_well(&self) -> bool {
         match self.state {
             ContainerState::Running => true,

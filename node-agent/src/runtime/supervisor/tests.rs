@@ -1,4 +1,4 @@
-//! The rules without processes: every step is fed by hand.
+//! Tests of the supervisor without processes. Every input is fed by hand.
 
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
 use codeco_protocol::resources::Resources;
@@ -48,14 +48,14 @@ fn workload(partition: PartitionPolicy, restart: RestartPolicy, containers: usiz
     }
 }
 
-/// A supervisor with one replica, and what it said last.
+/// A test harness: a supervisor with one replica.
 struct Trial {
     supervisor: Supervisor,
     replica: ReplicaId,
 }
 
 impl Trial {
-    /// All containers run.
+    /// Creates a harness in which all containers are running.
     fn running(workload: Workload) -> Self {
         let mut trial = Self { supervisor: Supervisor::default(), replica: workload.replica.clone() };
         trial.supervisor.handle_lease(at(60_000));
@@ -117,7 +117,7 @@ fn crashing_container_waits_twice_as_long_each_time_up_to_thirty_seconds() {
     }
     assert_eq!(delays, [100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 30_000, 30_000]);
 
-    // A healthy run forgets the crashes.
+    // A healthy run resets the back-off.
     let said = kinds(&trial.ends(now + Micros::from_secs(10), 0, 0));
     let delay = Micros::from_millis(100);
     assert_eq!(said.last(), Some(&RuntimeEventKind::Restarting { container: "c0".into(), delay }));

@@ -1,8 +1,8 @@
-//! Standing for office, and voting.
+//! Running for election, and voting.
 //!
-//! A candidate first asks whether it would be voted for (canvassing: Raft's pre-vote, Ongaro 2014, §9.6), so that a
-//! member that returns from a cut raises no term and deposes nobody. Of two that canvass at a time, the one with the
-//! lower term gives way.
+//! A candidate first asks whether it would get the votes (Raft's pre-vote, Ongaro 2014, §9.6), so that a
+//! member that returns from a partition neither raises the term nor deposes the lead. If two members run a
+//! pre-vote at the same time, the one with the lower term withdraws.
 
 use std::collections::BTreeSet;
 
@@ -17,10 +17,10 @@ use super::record::{ElectionRecord, snapshot_records};
 use super::reign::Reign;
 use super::{Elector, ElectorNote, ElectorOutput, Standing, VOTES_PER_LEASE, binding};
 
-/// Longest usual pauses of a candidate within a voter's lease.
+/// The random election delay is at most a voter's lease divided by this, before back-off.
 const PAUSES_PER_LEASE: u64 = 4;
 
-/// A question to a voter.
+/// A request for a vote or a pre-vote.
 #[derive(Clone, Copy)]
 pub(super) struct Ask {
     pub(super) nonce: u64,
@@ -29,7 +29,7 @@ pub(super) struct Ask {
     pub(super) canvass: bool,
 }
 
-/// Asking who would vote for a term.
+/// The state of a pre-vote for one term.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Canvass {
     term: Term,
@@ -39,7 +39,7 @@ pub(super) struct Canvass {
 }
 
 impl Elector {
-    /// From when on this member stands for office, if it may at all.
+    /// Returns the time at which this member starts a pre-vote, or `None` if it may not lead.
     pub(super) fn due(&self) -> Option<BootTime> {
         let electorate = self.electorate.as_ref()?;
         if self.left_out_by.is_some_and(|version| version > electorate.version())
@@ -52,7 +52,8 @@ impl Elector {
         Some(if electorate.majority() == 1 { free } else { free + self.whole_pause() })
     }
 
-    /// What keeps candidates apart that are free to stand at the same time.
+    /// Returns the election delay including back-off. It separates candidates that become free to run at the
+    /// same time.
     fn whole_pause(&self) -> Micros {
         let lease = self.lease().duration;
         let factor = self.unrest.factor(self.ballot.bound_until(), lease);
@@ -60,14 +61,15 @@ impl Elector {
         Micros(least.saturating_add(self.pause.0.saturating_mul(factor)))
     }
 
-    /// Draws a new pause.
+    /// Picks a new random election delay.
     fn draw_pause(&mut self) {
         self.pause = self.draw(Micros(self.lease().duration.0 / PAUSES_PER_LEASE));
     }
 
     fn next_term(&self) -> Term {
         let next = self.ballot.promised().max(self.floor).max(self.lead.term()).next_for(self.me().member);
-        // Only its disk tells a cold member of terms, and that may be a snapshot, or a new machine's.
+        // A member that has seen no lead since it started knows terms only from its disk, which may be a
+        // restored snapshot or a new machine's.
         if self.warm { next } else { Term { number: next.number.max(self.config.first_term), ..next } }
     }
 
@@ -108,7 +110,7 @@ impl Elector {
         }
     }
 
-    /// Stands back for a while, drawn by lot.
+    /// Becomes a follower and waits a random time before running again.
     pub(super) fn give_way(&mut self, now: BootTime) {
         self.standing = Standing::Idle;
         let lease = self.lease().duration;
@@ -141,7 +143,7 @@ impl Elector {
         }
     }
 
-    /// A majority would vote for `term`: now the votes themselves.
+    /// Requests the real votes, after a majority has granted the pre-vote for `term`.
     fn stand(&mut self, now: BootTime, term: Term, electorate: Electorate, out: &mut Vec<ElectorOutput>) {
         let (lease, served) = (self.lease(), self.ballot.bound_until());
         self.standing = Standing::Idle;
@@ -183,7 +185,7 @@ impl Elector {
             return;
         }
         if canvass {
-            // Who is about to be voted for is given the time to stand.
+            // Give the member that wins this pre-vote time to run for election.
             if matches!(&self.standing, Standing::Canvassing(own) if own.term < term) {
                 self.give_way(now);
             } else if matches!(self.standing, Standing::Idle) {
@@ -207,7 +209,7 @@ impl Elector {
         promised: Term,
         out: &mut Vec<ElectorOutput>,
     ) {
-        // One that is to become a voter has to vote for this term, too.
+        // A learner's refusal matters too: it has to vote for this term before it can become a voter.
         let prepared = matches!(&self.standing, Standing::Reigning(reign)
             if reign.followers.get(&voter.member).is_some_and(|of| of.life == Some(voter.incarnation)));
         let votes = self.electorate().is_some_and(|known| known.contains(voter));
@@ -218,7 +220,7 @@ impl Elector {
         if let Standing::Canvassing(canvass) = &self.standing
             && canvass.term.number <= promised.number
         {
-            // Nobody votes for that number any more: the next one is asked for at once.
+            // That term number is already taken, so start a pre-vote for the next one at once.
             self.begin_canvass(now, out);
             return;
         }
@@ -227,9 +229,9 @@ impl Elector {
         if promised == term || promised.number < term.number {
             return;
         }
-        // A voter that has promised a later term, or one of this number, to somebody who did not win is lost to this one. With
-        // the majority still there, a higher term brings it back; without, somebody else may lead by now. Of two that stand for
-        // the same number one goes on.
+        // This voter has promised a later term, or the same number, to another candidate, so it can never
+        // vote for this term. If this lead still has its majority, a higher term wins the voter back. If not,
+        // another member may be leading by now. Of two candidates with the same number, only one continues.
         let goes_on = (reign.open && now < reign.office.lease_until()) || promised < term;
         self.resign(now, "a voter has promised another term", out);
         if goes_on {
@@ -239,7 +241,8 @@ impl Elector {
         }
     }
 
-    /// Gossip: an electorate of a later term that does not count this member. It neither votes nor stands any more.
+    /// Handles an electorate learned by gossip. If it belongs to a later term and excludes this member, this
+    /// member stops running for election and leading.
     pub(super) fn handle_heard(
         &mut self,
         now: BootTime,
@@ -255,7 +258,7 @@ impl Elector {
         }
     }
 
-    /// By an operator's word this member votes alone.
+    /// Makes this member the only voter, at an operator's request.
     pub(super) fn impose(&mut self, now: BootTime, version: u64, term: Term, out: &mut Vec<ElectorOutput>) {
         self.resign(now, "an operator has replaced the electorate", out);
         let known =
@@ -265,7 +268,7 @@ impl Elector {
             self.floor = self.floor.max(term);
         }
         self.left_out_by = None;
-        // Whoever says that the majority is gone says so to the brake as well.
+        // The operator has declared the majority gone, so the brake must not wait for it either.
         self.lead.count_only_itself();
         let records = snapshot_records(self.ballot.last(), &electorate, self.lead.snapshot());
         out.extend(records.into_iter().map(ElectorOutput::Journal));
@@ -274,7 +277,7 @@ impl Elector {
         self.not_before = now;
     }
 
-    /// The voter that a follower is.
+    /// Returns the voter for a member and an incarnation of its journal.
     pub(super) fn as_voter(member: MemberId, life: codeco_protocol::ids::Incarnation) -> Voter {
         Voter { member, incarnation: life }
     }

@@ -1,4 +1,4 @@
-//! Copies of the lead's records at the voters: both sides.
+//! Replication of the lead's records to the voters: both the sending and the receiving side.
 
 use codeco_protocol::election::{ElectionMessage, PAGE_BYTES_MAX, PAGES_MAX, Position};
 use codeco_protocol::ids::{Incarnation, MemberId};
@@ -10,17 +10,17 @@ use super::record::{ElectionRecord, Entry, from_pages, to_pages};
 use super::{Elector, ElectorNote, ElectorOutput, Standing};
 use crate::lead::Lead;
 
-/// Records on their way to one voter at most.
+/// Maximum number of records in flight to one voter.
 const IN_FLIGHT_MAX: u64 = 64;
 
-/// A snapshot on its way here.
+/// A snapshot being received.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Incoming {
     at: Position,
     pages: Vec<Opaque>,
 }
 
-/// One page of it.
+/// One page of a snapshot.
 pub(super) struct Page {
     pub(super) at: Position,
     pub(super) number: u32,
@@ -28,28 +28,29 @@ pub(super) struct Page {
     pub(super) bytes: Opaque,
 }
 
-/// A snapshot on its way to a voter.
+/// A snapshot being sent to a voter.
 #[derive(Debug, Clone, PartialEq)]
 struct Outgoing {
     at: Position,
     pages: Vec<Opaque>,
-    /// Pages the voter has.
+    /// Number of pages the voter has acknowledged.
     taken: usize,
 }
 
-/// Another voter, or a member that is to become one, as the lead sees it.
+/// The lead's replication state for another voter, or for a learner (a member that is about to become a
+/// voter).
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Follower {
-    /// The life of its journal, once known.
+    /// The incarnation of its journal, once known.
     pub(super) life: Option<Incarnation>,
-    /// How far its copy goes, as it said last.
+    /// The position of its last record, as last reported.
     pub(super) last: Option<Position>,
-    /// When it was heard last, or first looked for.
+    /// The time of its last message, or the time the lead began to track it.
     pub(super) heard: BootTime,
     pub(super) next_invite: BootTime,
-    /// It surely votes for no other lead before.
+    /// It is guaranteed not to vote for another lead before this time.
     pub(super) bound_until: BootTime,
-    /// Records up to this one are on their way.
+    /// Sequence number of the last record sent.
     sent: u64,
     snapshot: Option<Outgoing>,
     next_send: BootTime,
@@ -71,7 +72,7 @@ impl Follower {
 }
 
 impl Elector {
-    /// Notes what a voter says of its copy.
+    /// Updates a voter's progress with the position it reports.
     pub(super) fn note_stored(&mut self, now: BootTime, voter: Voter, last: Position) {
         let Standing::Reigning(reign) = &mut self.standing else { return };
         let Some(follower) = reign.followers.get_mut(&voter.member) else { return };
@@ -82,7 +83,7 @@ impl Elector {
         follower.heard = now;
         let term = reign.office.term();
         let has_caught_up = last.term == term && follower.last.is_none_or(|known| known.term != term);
-        // Late news of less are no news.
+        // Ignore a delayed report of an earlier position.
         if follower.last.is_none_or(|known| known.term != term || last > known) {
             follower.last = Some(last);
         }
@@ -95,7 +96,8 @@ impl Elector {
         }
     }
 
-    /// Sends each follower what it lacks: what is new at once, what is not answered again after a while.
+    /// Sends each follower the records it lacks: new ones at once, unacknowledged ones again after the resend
+    /// interval.
     pub(super) fn send_copies(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let resend = self.config.lead.resend;
         let mut letters = Vec::new();
@@ -109,7 +111,7 @@ impl Elector {
                 continue;
             }
             let due = follower.next_send <= now;
-            // What a voter says of its copy may be any number.
+            // The position comes from the voter and may be any number.
             let lacks = last.sequence.saturating_add(1);
             let first = reign.log.front().map_or(end.sequence.saturating_add(1), |(sequence, _)| *sequence);
             let follows = last.term == end.term && lacks >= first;
@@ -184,7 +186,7 @@ impl Elector {
         self.note_stored(now, Self::as_voter(from, life), last);
     }
 
-    /// The voter's side: part of a snapshot.
+    /// Handles one page of a snapshot, on the voter's side.
     pub(super) fn handle_page(&mut self, from: MemberId, page: Page, out: &mut Vec<ElectorOutput>) {
         let Page { at, number, pages, bytes } = page;
         let life = self.life;
@@ -229,7 +231,7 @@ impl Elector {
         }
     }
 
-    /// The voter's side: the next record.
+    /// Handles the next record, on the voter's side.
     pub(super) fn handle_append(
         &mut self,
         from: MemberId,
@@ -260,7 +262,7 @@ impl Elector {
         self.send(from, ElectionMessage::Stored { life, last: self.ballot.last() }, out);
     }
 
-    /// A record whose place is taken.
+    /// Applies and journals an entry whose position has been accepted.
     fn learn(&mut self, at: Position, entry: Entry, out: &mut Vec<ElectorOutput>) {
         match &entry {
             Entry::Lead(record) => self.lead.learn(record),
@@ -269,8 +271,9 @@ impl Elector {
         out.push(ElectorOutput::Journal(ElectionRecord::Appended { at, entry }));
     }
 
-    /// Letters overtake each other: a record that comes before the one it follows waits for it. Sent again only after a
-    /// pause, one for each, a burst of records would hold up all that the lead has to say for as many pauses.
+    /// Buffers a record that arrived before its predecessor, since messages can be reordered. Otherwise each
+    /// such record would be resent only after its own resend interval, and a burst of records would delay all
+    /// of the lead's outputs by that many intervals.
     fn keep_early(&mut self, at: Position, entry: Entry) {
         let last = self.ballot.last();
         self.early.retain(|known, _| known.term == at.term && known.sequence > last.sequence);
@@ -279,7 +282,7 @@ impl Elector {
         }
     }
 
-    /// What has waited for the record at `at`.
+    /// Applies the buffered records that follow the one at `at`.
     fn learn_early(&mut self, mut at: Position, out: &mut Vec<ElectorOutput>) {
         loop {
             at.sequence = at.sequence.saturating_add(1);
@@ -293,7 +296,7 @@ impl Elector {
 }
 
 impl Outgoing {
-    /// The page that is to go next.
+    /// Returns the next page to send.
     fn page(&self, life: Incarnation) -> Option<ElectionMessage> {
         let bytes = self.pages.get(self.taken)?.clone();
         let (number, pages) = (u32::try_from(self.taken).ok()?, u32::try_from(self.pages.len()).ok()?);

@@ -1,8 +1,9 @@
-//! The elector: a voter, and with a majority of votes the lead of its cluster.
+//! The elector: a Raft-like node that votes and, with a majority of the votes, runs the lead of its cluster.
 //!
-//! Every agent has one. It keeps this member's [`Ballot`] and its copy of the lead's records; it stands for office when
-//! nobody holds its vote any more; and while it is in office it feeds the [`Lead`] built on these records, has each
-//! record on a majority of the voters before anything that follows from it leaves, and tends the electorate.
+//! Every agent has one. It keeps this member's [`Ballot`] and its copy of the lead's records, and runs for
+//! election when its vote is no longer bound to a lead. While it leads, it drives the [`Lead`] built from
+//! these records, holds back the lead's outputs until a majority of the voters has stored the records before
+//! them, and reconfigures the electorate.
 //!
 //! Contract for the shell: as with the other cores, carry out outputs in order, and have every
 //! [`ElectorOutput::Journal`] on disk before any later output leaves.
@@ -35,26 +36,26 @@ pub use record::{ElectionRecord, Entry, PageError, Written, founding};
 use reign::Reign;
 use unrest::Unrest;
 
-/// Leases of a voter within one of a node.
+/// Ratio of a node's lease duration to a voter's.
 const VOTES_PER_LEASE: u64 = 4;
-/// Leases of nodes without a word from a voter after which another one takes its place.
+/// A voter that is silent for this many node leases is replaced.
 const LOST_AFTER_LEASES: u64 = 30;
 
-/// What does not change while the process lives.
+/// Settings that are fixed for the life of the process.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ElectorConfig {
-    /// Of the lead that this member may become: its id, its cluster, how leases are counted.
+    /// Settings of the lead that this member may become: id, cluster and node leases.
     pub lead: LeadConfig,
-    /// Where the nonces of this life of the process start.
+    /// The first nonce of this life of the process.
     pub first_nonce: u64,
-    /// Seed of the pauses that keep candidates apart.
+    /// Seed for the random election delays.
     pub seed: u64,
-    /// How leases of voters are counted. They are shorter than those of nodes, so that a new lead can grant to a node
-    /// before what the last one has granted it ends: nothing that needs a lease stops when a lead dies.
+    /// Lease settings for voters. These leases are shorter than node leases, so that a new lead can renew a
+    /// node's lease before the previous lead's grant expires. No `fence` copy has to stop when a lead dies.
     pub lease: LeaseConfig,
     /// Silence after which a voter is replaced.
     pub lost_after: Micros,
-    /// Above the number of every term that the journal may have forgotten, as far as a clock can tell.
+    /// A term number, derived from the clock, that should exceed every term the journal may have lost.
     pub first_term: u64,
 }
 
@@ -73,13 +74,14 @@ impl ElectorConfig {
     }
 }
 
-/// A vote binds for as long as the lead counts on it, also where that has a longer lease than this member.
+/// Returns the lease for which a vote binds. It lasts as long as the lead relies on it, even if the lead is
+/// configured with a longer lease than this member.
 fn binding(config: &ElectorConfig, lead: &Lead) -> LeaseConfig {
     let recorded = Micros(lead.recorded_lease().0 / VOTES_PER_LEASE);
     if Rule::LongestVoteCounts.holds() { config.lease.at_least(recorded) } else { config.lease }
 }
 
-/// What an elector is told.
+/// An input of an elector.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ElectorInput {
     /// A control message of an authenticated member: a voter, a node of this cluster, or a home.
@@ -89,22 +91,24 @@ pub enum ElectorInput {
         /// The message.
         message: ControlMessage,
     },
-    /// The lead of that term says who votes. Gossip: only news of having been left out are believed.
+    /// The electorate that the lead of a term has published by gossip. It is used only to learn that this
+    /// member was removed.
     Heard {
         /// Its term.
         term: Term,
         /// Its electorate.
         electorate: Electorate,
     },
-    /// An operator's word: the majority is lost for good, and this member votes alone, above every version and term
-    /// named here or known. Dangerous: if the others are not lost, there are two leads until they hear of it.
+    /// An operator declares the majority permanently lost. This member becomes the only voter, with a version
+    /// and term above those given here and all it knows. Dangerous: if the other voters are alive, there are
+    /// two leads until they learn of this.
     Impose {
-        /// Highest version anybody has seen.
+        /// The highest electorate version seen by any member.
         version: u64,
-        /// Highest term anybody has seen.
+        /// The highest term seen by any member.
         term: Term,
     },
-    /// What forecasts say, for the lead while it is in office here.
+    /// Forecasts, passed to the lead while this member leads.
     Advice(Advice),
     /// The wall clock, for the lead.
     Clock(codeco_protocol::units::WallTime),
@@ -112,43 +116,43 @@ pub enum ElectorInput {
     Tick,
 }
 
-/// What an elector wants done, in this order.
+/// An effect for the shell to carry out, in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ElectorOutput {
-    /// On disk before anything that follows.
+    /// A record that must be on disk before any later output is carried out.
     Journal(ElectionRecord),
-    /// To a member.
+    /// A message to a member.
     Send {
-        /// Whom.
+        /// The receiver.
         to: MemberId,
-        /// What.
+        /// The message.
         message: ControlMessage,
     },
-    /// The lead wants this done: evidence and notes.
+    /// An output of the lead: a decision record or a note.
     Lead(LeadOutput),
-    /// Something people should see.
+    /// An event for operators.
     Note(ElectorNote),
 }
 
-/// Something people should see.
+/// An event for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ElectorNote {
     /// A majority has voted for this member.
     Elected(Term),
-    /// This member leads no longer.
+    /// This member has stepped down, for the given reason.
     Resigned(Term, &'static str),
     /// The electorate has changed.
     ElectorateChanged {
-        /// The present one.
+        /// The new electorate.
         electorate: Electorate,
-        /// Who votes now.
+        /// The voter that was added.
         added: Option<Voter>,
-        /// Who does not any more.
+        /// The voter that was removed.
         removed: Option<Voter>,
     },
-    /// By an operator's word this member votes alone.
+    /// An operator has made this member the only voter.
     Imposed(Electorate),
-    /// A snapshot of the lead does not read.
+    /// A snapshot from the lead could not be decoded.
     BadSnapshot(String),
 }
 
@@ -156,43 +160,44 @@ pub enum ElectorNote {
 enum Standing {
     Idle,
     Canvassing(Canvass),
-    /// A candidate, later lead.
+    /// The leader, or still a candidate until `elected` is set.
     Reigning(Box<Reign>),
 }
 
-/// See the module.
+/// A member's part in the election and in the replication of the lead's records.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Elector {
     config: ElectorConfig,
     life: Incarnation,
     ballot: Ballot,
     electorate: Option<Electorate>,
-    /// The records as far as they are known here; it decides only while this member is in office.
+    /// The lead's state, built from the records stored here. It makes decisions only while this member leads.
     lead: Lead,
     standing: Standing,
-    /// Terms up to this one are of no use to a candidate.
+    /// A candidate must pick a term above this one.
     floor: Term,
-    /// Not a candidate before.
+    /// This member does not run for election before this time.
     not_before: BootTime,
-    /// Drawn by lot; stretched while elections are restless.
+    /// Random delay before a candidacy; `backoff` lengthens it after short-lived terms.
     pause: Micros,
     unrest: Unrest,
     luck: u64,
     nonces: u64,
     incoming: Option<Incoming>,
-    /// Records of the promised term that came before those they follow.
+    /// Records of the promised term that arrived before their predecessors.
     early: BTreeMap<Position, Entry>,
-    /// Version of an electorate that has left this voter out.
+    /// Version of an electorate from which this voter was removed.
     left_out_by: Option<u64>,
-    /// This life of the process has led, or followed a lead whose records it had.
+    /// True if this life of the process has led, or has followed a lead and held its records. False after a
+    /// cold start.
     warm: bool,
 }
 
 impl Elector {
-    /// Restores an elector from its journal. A journal that is empty begins the life `fresh`.
+    /// Restores an elector from its journal. An empty journal starts the incarnation `fresh`.
     ///
     /// # Errors
-    /// [`PageError`]: a snapshot that was taken as good does not read.
+    /// [`PageError`] if an installed snapshot cannot be decoded.
     pub fn recover(
         config: ElectorConfig,
         journal: &[ElectionRecord],
@@ -229,7 +234,7 @@ impl Elector {
 
     /// Feeds one input. Outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: ElectorInput, out: &mut Vec<ElectorOutput>) {
-        // A lead that was just given a message has looked at the time.
+        // A lead that has just handled an input has also checked its timers, so it needs no tick.
         let mut looked = false;
         match input {
             ElectorInput::Message { from, message: ControlMessage::Election(message) } => {
@@ -255,7 +260,8 @@ impl Elector {
         self.work(now, looked, out);
     }
 
-    /// Feeds inputs that have come together. What is for the lead comes last, and it decides once it has heard all of that.
+    /// Feeds a batch of inputs. Messages for the lead are handled last, so that it decides once, after all of
+    /// them.
     pub fn handle_all(&mut self, now: BootTime, inputs: Vec<ElectorInput>, out: &mut Vec<ElectorOutput>) {
         let mut to_lead = Vec::new();
         for input in inputs {
@@ -317,7 +323,8 @@ impl Elector {
         }
     }
 
-    /// Whether a message is meant for this life of the journal; if not, its sender is told which one this is.
+    /// Returns `true` if a message is addressed to this incarnation. Otherwise sends the current incarnation
+    /// to the sender.
     fn is_meant(&self, from: MemberId, life: Incarnation, out: &mut Vec<ElectorOutput>) -> bool {
         if life != self.life {
             self.send(from, ElectionMessage::Life { life: self.life }, out);
@@ -325,7 +332,7 @@ impl Elector {
         life == self.life
     }
 
-    /// What time alone brings about.
+    /// Runs the timers of the current role.
     fn work(&mut self, now: BootTime, looked: bool, out: &mut Vec<ElectorOutput>) {
         match &self.standing {
             Standing::Idle => {
@@ -350,7 +357,7 @@ impl Elector {
         self.config.lease
     }
 
-    /// A number below `below`, from the seed (SplitMix64, Steele et al., OOPSLA 2014).
+    /// Returns a pseudo-random duration shorter than `below` (SplitMix64, Steele et al., OOPSLA 2014).
     fn draw(&mut self, below: Micros) -> Micros {
         self.luck = self.luck.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.luck;
@@ -359,7 +366,7 @@ impl Elector {
         Micros((mixed ^ (mixed >> 31)) % below.0.max(1))
     }
 
-    /// The lead, if this member is in office, whether or not it may act now.
+    /// Returns the lead if this member is the elected leader, even if it may not act right now.
     #[must_use]
     pub fn in_office(&self) -> Option<&Lead> {
         match &self.standing {
@@ -368,25 +375,26 @@ impl Elector {
         }
     }
 
-    /// Whether this member leads now: its lease holds and what opened its term is on a majority.
+    /// Returns `true` if this member may act as lead now: its lease is valid and a majority has stored the
+    /// term's first snapshot.
     #[must_use]
     pub fn leads(&self, now: BootTime) -> bool {
         matches!(&self.standing, Standing::Reigning(reign) if reign.open && reign.may_act(now))
     }
 
-    /// The records as they are known here, whoever leads.
+    /// Returns the lead's state as stored here, regardless of which member leads.
     #[must_use]
     pub fn lead(&self) -> &Lead {
         &self.lead
     }
 
-    /// The life of the journal.
+    /// The incarnation of the journal.
     #[must_use]
     pub fn life(&self) -> Incarnation {
         self.life
     }
 
-    /// Who votes, as far as known here.
+    /// The electorate, as known to this member.
     #[must_use]
     pub fn electorate(&self) -> Option<&Electorate> {
         match &self.standing {
@@ -395,13 +403,13 @@ impl Elector {
         }
     }
 
-    /// This member's vote.
+    /// This member's state as a voter.
     #[must_use]
     pub fn ballot(&self) -> &Ballot {
         &self.ballot
     }
 
-    /// Members whose connections an election needs: all other voters, and those that are to become voters.
+    /// Returns the members that the election needs connections to: all other voters, and the learners.
     pub fn peers(&self) -> impl Iterator<Item = MemberId> {
         let voters =
             self.electorate().into_iter().flat_map(Electorate::voters).map(|(voter, _)| voter.member);
@@ -414,7 +422,8 @@ impl Elector {
         voters.chain(followers.into_iter().flatten()).filter(move |member| votes && *member != own)
     }
 
-    /// Until when a voter has granted this member its lease, where this member is in office.
+    /// Returns the end of the lease that `voter` has granted to this member; zero unless this member is
+    /// candidate or leader.
     #[must_use]
     pub fn granted_until(&self, voter: Voter) -> BootTime {
         match &self.standing {
@@ -423,7 +432,8 @@ impl Elector {
         }
     }
 
-    /// How far each voter's copy of the records goes, where this member is in office.
+    /// Returns each voter with the sequence number of its last stored record; empty unless this member is
+    /// candidate or leader.
     pub fn stored(&self) -> impl Iterator<Item = (Voter, Role, Option<u64>)> {
         let reign = match &self.standing {
             Standing::Reigning(reign) => Some(reign),
@@ -444,7 +454,7 @@ impl Elector {
         self.ballot.last()
     }
 
-    /// The records that stand for the present state: a compacted journal.
+    /// Returns the current state as a compacted journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<ElectionRecord> {
         let mut records = vec![ElectionRecord::Life(self.life)];
@@ -457,7 +467,7 @@ impl Elector {
         records
     }
 
-    /// When [`ElectorInput::Tick`] is due next.
+    /// Returns the time at which the next [`ElectorInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
         let idle = now + Micros::from_secs(1);

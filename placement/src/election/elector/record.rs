@@ -1,4 +1,4 @@
-//! What an elector writes down, and how records travel: one by one, or all of them in pages.
+//! The elector's journal records, and their encoding for replication: single entries or paged snapshots.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::election::{PAGE_BYTES_MAX, PAGES_MAX, Position};
@@ -9,43 +9,43 @@ use codeco_protocol::wire::{self, ENVELOPE_LEN, Opaque, WireError, WireMessage};
 use super::super::electorate::{Electorate, Voter};
 use crate::lead::LeadRecord;
 
-/// What is kept on a majority of the voters, in order. Variants are append-only.
+/// An entry of the log that is replicated to a majority of the voters. Variants are append-only.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Entry {
     /// A record of the lead.
     Lead(LeadRecord),
-    /// Who votes from now on.
+    /// The new electorate.
     Electorate(Electorate),
 }
 
 /// One record of an elector's journal. Variants are append-only.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum ElectionRecord {
-    /// A life of this journal begins. The first record.
+    /// Starts an incarnation of this journal. Always the first record.
     Life(Incarnation),
     /// The vote was given for this term.
     Promised(Term),
     /// Part of a snapshot.
     Page {
-        /// How far its records go.
+        /// The position of the snapshot's last record.
         at: Position,
-        /// Which page, from zero.
+        /// The page number, from zero.
         number: u32,
-        /// Entries, encoded one after the other and cut anywhere.
+        /// A chunk of the concatenated encoded entries. An entry may span pages.
         bytes: Opaque,
     },
-    /// All pages of that snapshot are there: they replace what was known.
+    /// All pages of a snapshot have arrived. The snapshot replaces the previous state.
     Installed {
-        /// How far its records go.
+        /// The position of the snapshot's last record.
         at: Position,
-        /// How many pages it has.
+        /// The number of pages.
         pages: u32,
     },
-    /// This member leads under a new term: what it knows is the snapshot that opens it.
+    /// This member was elected for a new term. Its current state is the term's first snapshot.
     Opened(Term),
     /// The next entry.
     Appended {
-        /// Where it goes.
+        /// The entry's position.
         at: Position,
         /// The entry.
         entry: Entry,
@@ -65,8 +65,8 @@ impl WireMessage for Entry {
     codeco_protocol::codec!();
 }
 
-/// The journal of a member that founds the electorate of its cluster: it votes alone. `records` are those of a lead
-/// before it, if there was one.
+/// Returns the initial journal of a member that founds its cluster's electorate as the only voter. `records`
+/// are those of a previous lead, if there was one.
 #[must_use]
 pub fn founding(voter: Voter, records: Vec<LeadRecord>) -> Vec<ElectionRecord> {
     let mut journal = vec![ElectionRecord::Life(voter.incarnation)];
@@ -74,7 +74,7 @@ pub fn founding(voter: Voter, records: Vec<LeadRecord>) -> Vec<ElectionRecord> {
     journal
 }
 
-/// A whole state as records of a journal.
+/// Encodes a whole state as journal records.
 pub(super) fn snapshot_records(
     at: Position,
     electorate: &Electorate,
@@ -88,22 +88,22 @@ pub(super) fn snapshot_records(
     journal
 }
 
-/// Cuts electorate and records into pages.
+/// Encodes the electorate and the records, and splits them into pages.
 pub(super) fn to_pages(electorate: &Electorate, records: Vec<LeadRecord>) -> Vec<Opaque> {
     let entries =
         std::iter::once(Entry::Electorate(electorate.clone())).chain(records.into_iter().map(Entry::Lead));
-    // Records that are in a state were within the limit when they were written.
+    // Encoding cannot fail: these records were within the size limit when they were written.
     let bytes = entries.filter_map(|entry| wire::encode(&entry).ok()).collect::<Vec<_>>().concat();
     bytes.chunks(PAGE_BYTES_MAX).map(|page| Opaque(page.to_vec())).collect()
 }
 
-/// Why a snapshot cannot be read.
+/// An error in decoding a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PageError {
     /// An entry does not decode.
     #[error("an entry of a snapshot: {0}")]
     Wire(String),
-    /// The electorate is missing, or could not have come about.
+    /// The electorate is missing or invalid.
     #[error("a snapshot begins with {0}, expected an electorate of one to five members, each in one life")]
     Electorate(&'static str),
     /// Too large.
@@ -111,7 +111,7 @@ pub enum PageError {
     TooLong(usize),
 }
 
-/// Puts pages together again.
+/// Decodes a snapshot from its pages.
 pub(super) fn from_pages(pages: &[Opaque]) -> Result<(Electorate, Vec<LeadRecord>), PageError> {
     if pages.len() > PAGES_MAX as usize {
         return Err(PageError::TooLong(pages.len()));
@@ -148,26 +148,26 @@ fn next_entry(rest: &mut &[u8]) -> Result<Entry, WireError> {
     Ok(entry)
 }
 
-/// What a journal says.
+/// The state recovered from an elector's journal.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Written {
-    /// The journal's life; `None` if it is empty.
+    /// The journal's incarnation; `None` if the journal is empty.
     pub life: Option<Incarnation>,
     /// The latest term voted for.
     pub promised: Term,
-    /// How far the records go.
+    /// The position of the last record.
     pub last: Position,
-    /// Who votes; `None` for a member that was never told.
+    /// The electorate; `None` if this member has never received one.
     pub electorate: Option<Electorate>,
     /// Records of leads, in order.
     pub records: Vec<LeadRecord>,
 }
 
 impl Written {
-    /// Reads a journal. A snapshot that was not complete counts for nothing.
+    /// Reads a journal. Incomplete snapshots are ignored.
     ///
     /// # Errors
-    /// [`PageError`]: a snapshot that was taken as good does not read.
+    /// [`PageError`] if an installed snapshot cannot be decoded.
     pub fn read(journal: &[ElectionRecord]) -> Result<Self, PageError> {
         let mut written = Self::default();
         let mut coming: Option<(Position, Vec<Opaque>)> = None;

@@ -1,5 +1,6 @@
-//! In office: the lead is fed, its records are sent out, and what depends on them is held back until they are on a
-//! majority of the voters and this member's own lease holds.
+//! The candidate and leader roles. The elector drives the lead and replicates its records. It holds back the
+//! lead's other outputs until a majority of the voters has stored the records before them and this member's
+//! own lease is valid.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,33 +18,36 @@ use super::{Elector, ElectorNote, ElectorOutput, Standing};
 use crate::lead::{Lead, LeadInput, LeadOutput};
 use crate::lease::LeaseConfig;
 
-/// Records of this term kept for voters that lag; one that lags further gets a snapshot.
+/// Number of this term's records kept for lagging voters. A voter that lags further gets a snapshot.
 const LOG_MAX: usize = 1_024;
-/// Between two looks of the lead at what time has brought about, where voters have much to say: each record has an answer from
-/// every one of them.
+/// Minimum interval between lead ticks triggered by election messages. These are frequent, since every voter
+/// acknowledges every record.
 const LOOK_EVERY: Micros = Micros::from_millis(10);
-/// Outputs of the lead that wait for a majority; while there are more, the lead hears nothing new.
+/// Maximum number of held-back outputs. At this limit, the lead's inputs are dropped.
 const WAITING_MAX: usize = 16_384;
 
-/// A candidature, and if it is won, the term.
+/// The state of a candidate and, once it is elected, of the leader for that term.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Reign {
     pub(super) office: Office,
-    /// Whether the votes were won.
+    /// True once a majority has voted for this term.
     pub(super) open: bool,
-    /// The other voters, and members that are to become voters.
+    /// The other voters, and the learners.
     pub(super) followers: BTreeMap<MemberId, Follower>,
-    /// The latest records, encoded; `None` for one that is too long to go alone.
+    /// The latest records, encoded. `None` marks a record too large for one message, which needs a snapshot
+    /// instead.
     pub(super) log: VecDeque<(u64, Option<Vec<u8>>)>,
-    /// Outputs, each with the record that must be on a majority before.
+    /// Held-back outputs of the lead, each with the sequence number that a majority must store first.
     waiting: VecDeque<(u64, LeadOutput)>,
     next_ask: BootTime,
     give_up: BootTime,
     pub(super) next_tend: BootTime,
     next_send: BootTime,
-    /// The span for which a voter binds itself at least while it lacks this term's records, and so this lead's lease.
+    /// The minimum time for which a vote binds a voter that lacks this term's records. Such a vote grants a
+    /// lease of this length.
     pub(super) first_lease: Micros,
-    /// The end of the records with which it stood, if these name `first_lease`.
+    /// The position of the last record at the start of the candidacy; `initial_lease` is based on the records
+    /// up to there.
     pub(super) stood_with: Option<Position>,
 }
 
@@ -73,8 +77,10 @@ impl Reign {
         }
     }
 
-    /// A voter learns from its records how long a vote binds. One that lags goes by its own option, which may be shorter
-    /// than any that this lead knows: its vote elects, but nothing is done on the strength of it.
+    /// Returns `true` if a majority has stored the term's snapshot and is certainly still bound by its votes.
+    ///
+    /// A voter learns from the records how long a vote binds. A lagging voter uses its own setting, which may
+    /// be shorter than any this lead knows. Its vote counts for the election, but not for the right to act.
     pub(super) fn may_act(&self, now: BootTime) -> bool {
         let bound = |voter: Voter| match self.followers.get(&voter.member) {
             _ if voter.member == self.office.term().owner => Some(self.office.granted_until(voter)),
@@ -83,7 +89,7 @@ impl Reign {
         self.office.may_act(now) && self.office.electorate().reached(bound).is_some_and(|until| now < until)
     }
 
-    /// A voter that has just caught up is asked again at once.
+    /// Makes the next heartbeat due at once, for a voter that has just caught up.
     pub(super) fn ask_soon(&mut self, now: BootTime) {
         self.next_ask = self.next_ask.min(now);
     }
@@ -95,7 +101,7 @@ impl Reign {
 }
 
 impl Elector {
-    /// What time brings about for a candidate or a lead.
+    /// Runs the timers of a candidate or leader.
     pub(super) fn reign(&mut self, now: BootTime, looked: bool, out: &mut Vec<ElectorOutput>) {
         self.take_back_newcomer(now, out);
         let Standing::Reigning(reign) = &self.standing else { return };
@@ -104,7 +110,8 @@ impl Elector {
             self.give_way(now);
             return;
         }
-        // Until then it is in office, but may not act. Where answers are late and nobody else stands, they may still come.
+        // During the grace period this member stays leader but may not act. Late answers may still renew its
+        // lease, if no other member runs for election.
         let lease = self.lease().duration;
         let more = lease.0.saturating_mul(self.unrest.factor(reign.office.lease_until(), lease) - 1);
         let grace = Micros((self.config.lead.lease.duration.0 / 2).saturating_add(more));
@@ -129,7 +136,8 @@ impl Elector {
         self.release(now, out);
     }
 
-    /// Asks for votes, or for the lease again: three times within one, so that two lost answers cost nothing.
+    /// Requests votes or, once elected, lease renewals. It asks three times per lease, so that two lost
+    /// answers do no harm.
     pub(super) fn ask_all(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let (lease, me, last) = (self.lease(), self.me(), self.ballot.last());
         let resend = self.config.lead.resend;
@@ -166,7 +174,7 @@ impl Elector {
         if reign.office.term() != term {
             return;
         }
-        // The first snapshot of a term has the record of its lease.
+        // The term's first snapshot includes the record of the lease duration.
         let knows_lease = last.term == term;
         let is_new =
             reign.office.granted(voter, nonce, if knows_lease { duration } else { reign.first_lease });
@@ -181,7 +189,7 @@ impl Elector {
         self.open_if_won(now, out);
     }
 
-    /// Takes office once a majority has voted.
+    /// Becomes leader once a majority has voted.
     pub(super) fn open_if_won(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let me = self.me();
         let Standing::Reigning(reign) = &mut self.standing else { return };
@@ -202,13 +210,14 @@ impl Elector {
         self.feed_lead(now, vec![input], out);
     }
 
-    /// Whether the lead has looked at the time a moment ago.
+    /// Returns `true` if the lead has checked its timers within `LEAD_TICK_INTERVAL`.
     pub(super) fn looked_lately(&self, now: BootTime) -> bool {
         matches!(&self.standing, Standing::Reigning(reign) if reign.open)
             && now < self.lead.looked_at() + LOOK_EVERY
     }
 
-    /// Has the lead decide; its records go to the voters, all else waits for them.
+    /// Feeds inputs to the lead. Its records are appended to the log; its other outputs are held back until a
+    /// majority has stored them.
     pub(super) fn feed_lead(&mut self, now: BootTime, inputs: Vec<LeadInput>, out: &mut Vec<ElectorOutput>) {
         let Standing::Reigning(reign) = &mut self.standing else { return };
         if !reign.open || reign.waiting.len() >= WAITING_MAX {
@@ -240,8 +249,10 @@ impl Elector {
         }
     }
 
-    /// Has the lead in office do as a person says; `None` if this member does not lead. Its records, and what follows
-    /// from them, go the way of all others: the answer is known before they are on a majority.
+    /// Runs an operator's command on the lead. Returns `None` if this member does not lead.
+    ///
+    /// The resulting records and outputs are replicated and held back as usual, but the result is returned
+    /// before a majority has stored them.
     pub fn command<T>(
         &mut self,
         now: BootTime,
@@ -258,14 +269,14 @@ impl Elector {
         Some(answer)
     }
 
-    /// Writes down the next entry; the voters get it with [`Elector::send_copies`].
+    /// Appends an entry to the log. [`Elector::send_copies`] sends it to the voters.
     fn append(&mut self, entry: Entry, out: &mut Vec<ElectorOutput>) {
         let Standing::Reigning(reign) = &mut self.standing else { return };
         let at = reign.office.append();
         self.store(at, entry, out);
     }
 
-    /// Writes down an entry whose place is known.
+    /// Journals an entry whose position is already assigned.
     pub(super) fn store(&mut self, at: Position, entry: Entry, out: &mut Vec<ElectorOutput>) {
         let me = self.me();
         let Standing::Reigning(reign) = &mut self.standing else { return };
@@ -280,8 +291,8 @@ impl Elector {
         out.push(ElectorOutput::Journal(ElectionRecord::Appended { at, entry }));
     }
 
-    /// Lets go what waits for records that are on a majority by now. The lease is looked at here, after the answers
-    /// that made it so.
+    /// Releases the held-back outputs whose records a majority has now stored. The lease is checked here,
+    /// after the acknowledgements have arrived.
     fn release(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let Standing::Reigning(reign) = &mut self.standing else { return };
         if !reign.may_act(now) {
@@ -297,8 +308,8 @@ impl Elector {
         }
     }
 
-    /// Leaves office, or the candidature. What has not left by now never does. The own vote bound this member for the
-    /// sake of that term only, which is over.
+    /// Ends the leadership or candidacy and drops all held-back outputs. This member's vote for itself is
+    /// released, because it applied only to the term that is now over.
     pub(super) fn resign(&mut self, now: BootTime, why: &'static str, out: &mut Vec<ElectorOutput>) {
         if let Standing::Reigning(reign) = std::mem::replace(&mut self.standing, Standing::Idle) {
             self.unrest.term_ends(reign.office.lease_until(), self.config.lease.duration);
@@ -318,7 +329,7 @@ impl Elector {
         }
     }
 
-    /// A member says in which life its journal is.
+    /// Handles a member's report of its journal's incarnation.
     pub(super) fn handle_life(&mut self, now: BootTime, from: MemberId, life: Incarnation) {
         let Standing::Reigning(reign) = &mut self.standing else { return };
         if let Some(follower) = reign.followers.get_mut(&from)

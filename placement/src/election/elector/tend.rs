@@ -1,8 +1,10 @@
-//! Who votes: the lead has as many voters as the size of its cluster is worth, and replaces those that are lost.
+//! Membership changes: the lead keeps the number of voters suited to the cluster's size, and replaces lost
+//! voters.
 //!
-//! One alone is fine, of two both are needed, so there are one, three, or in a large cluster five. A member that is to
-//! vote first gets all records and grants its lease, so that it is of use in the moment it counts; then the electorate
-//! changes by this one voter. If that costs the lead its majority, the change is taken back.
+//! Two voters tolerate no more failures than one, so there are one, three or, in a large cluster, five. A
+//! future voter starts as a learner: it receives all records and grants its lease, so that it is useful as
+//! soon as it counts. Then the electorate changes by this one voter. If the change costs the lead its
+//! majority, it is reverted.
 
 use std::collections::BTreeSet;
 
@@ -15,12 +17,12 @@ use super::copies::Follower;
 use super::record::Entry;
 use super::{Elector, ElectorNote, ElectorOutput, Standing};
 
-/// Nodes from which on three vote.
+/// Minimum number of nodes for three voters.
 const THREE_FROM: usize = 3;
-/// Nodes from which on five vote.
+/// Minimum number of nodes for five voters.
 const FIVE_FROM: usize = 9;
 
-/// How many are to vote in a cluster of so many nodes.
+/// Returns the target number of voters for a cluster of `nodes` nodes.
 fn wanted(nodes: usize) -> usize {
     match nodes {
         0..THREE_FROM => 1,
@@ -29,19 +31,21 @@ fn wanted(nodes: usize) -> usize {
     }
 }
 
-/// A voter that is of no use.
+/// A voter that must be replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Gone {
     voter: Voter,
-    /// Its journal is, the member has said so: it never returns. Others have only been silent for long.
+    /// True if the member has reported a new incarnation, so this voter can never return. False if it has
+    /// only been silent for long.
     for_good: bool,
 }
 
-/// The next step to replace a voter that is gone by a member that is ready: the voter, and whether it is added.
+/// Returns the next step in replacing a lost voter by a ready learner: the voter, and `true` to add it or
+/// `false` to remove it.
 ///
-/// A voter that is gone for good is removed before another is added: it can only be counted against the majority. One
-/// that is silent has all its records and may return, and is then a vote more if another is lost on the way: it goes
-/// only once the other is there, unless there is no place left.
+/// A voter that lost its journal is removed before another is added, since it can only count against the
+/// majority. A silent voter still has its records and may return, which helps if another voter fails during
+/// the change. So it is removed only after its replacement is added, unless the electorate is full.
 fn replacement(voters: usize, gone: &[Gone], ready: &[Voter]) -> Option<(Voter, bool)> {
     let first = *gone.iter().find(|gone| gone.for_good).or(gone.first())?;
     if voters.is_multiple_of(2) {
@@ -56,7 +60,8 @@ impl Elector {
     pub(super) fn tend_electorate(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let (me, resend, lost_after) = (self.me(), self.config.lead.resend, self.config.lost_after);
         let Standing::Reigning(reign) = &mut self.standing else { return };
-        // An even number of voters is only a step on the way, and bears no more losses than one voter less: on with it.
+        // An even number of voters is only an intermediate step and tolerates no more failures than one voter
+        // less, so continue without waiting.
         let between = reign.office.electorate().voters().count() % 2 == 0;
         if (reign.next_tend > now && !between) || !reign.may_act(now) {
             return;
@@ -80,7 +85,7 @@ impl Elector {
         let sound: Vec<Voter> = voters.iter().filter(|voter| !is_gone(voter)).copied().collect();
         let missing = wanted(present.len()).saturating_sub(sound.len());
         let votes = |member: &MemberId| sound.iter().any(|voter| voter.member == *member);
-        // Whoever is being prepared stays chosen; others are added in the order of their ids.
+        // Current learners stay chosen; others are added in the order of their ids.
         let known: Vec<MemberId> = reign.followers.keys().copied().collect();
         let mut learners: Vec<MemberId> =
             known.into_iter().filter(|member| present.contains(member) && !votes(member)).collect();
@@ -114,7 +119,8 @@ impl Elector {
         let change = if !gone.is_empty() {
             replacement(voters.len(), &gone, &ready)
         } else if between && missing == 0 {
-            // It was added for one that has returned since, or for a member that is not there any more.
+            // The extra voter was added to replace one that has since returned, or for a cluster that has
+            // since shrunk.
             voters.iter().rfind(|voter| **voter != me).map(|surplus| (*surplus, false))
         } else {
             ready.first().filter(|_| ready.len() >= missing).map(|voter| (*voter, true))
@@ -127,7 +133,9 @@ impl Elector {
         }
     }
 
-    /// A voter that makes the number even raises the majority. If it dies just then, the others are one without it.
+    /// Reverts the last addition if it made the number of voters even and the lead can no longer act. Such an
+    /// addition raises the majority; if the new voter dies just then, the others still form a majority
+    /// without it.
     pub(super) fn take_back_newcomer(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let Standing::Reigning(reign) = &mut self.standing else { return };
         if reign.office.electorate().size().is_multiple_of(2)
@@ -143,7 +151,7 @@ impl Elector {
         let step = |electorate: &Electorate| {
             if add { electorate.with(voter, Role::Member) } else { electorate.without(voter) }
         };
-        // Not while the change before is on its way: tried again soon.
+        // Refused while the previous change is uncommitted; it is retried soon.
         let Ok(at) = reign.office.change(step) else { return };
         self.store_change(at, voter, add, out);
     }

@@ -22,7 +22,7 @@ fn three() -> Electorate {
     two.with(voter(3), Role::Member).unwrap()
 }
 
-/// Electors with their disks, and letters between them on their way.
+/// A test network: electors, their disks, and the messages in flight between them.
 #[derive(Clone)]
 struct Net {
     now: BootTime,
@@ -35,7 +35,7 @@ struct Net {
 }
 
 impl Net {
-    /// All of the electorate, each with the same records.
+    /// Starts every voter of the electorate with the same records.
     fn of(electorate: &Electorate, records: &[LeadRecord]) -> Self {
         let mut net = Self {
             now: BootTime(1_000_000),
@@ -86,7 +86,7 @@ impl Net {
         }
     }
 
-    /// Lets `span` pass in steps of a millisecond.
+    /// Advances time by `span` in steps of a millisecond.
     fn pass(&mut self, span: Micros) {
         let end = self.now + span;
         while self.now < end {
@@ -159,7 +159,7 @@ fn elector_of_three_one_leads_and_its_death_makes_another_lead_that_knows_its_re
     assert!(kept.iter().any(|record| matches!(record, LeadRecord::WaitedOut { .. })), "{kept:?}");
     assert_eq!(net.took_office(second), 1);
 
-    // Who comes back follows.
+    // The old lead returns as a follower.
     net.start(first);
     net.pass(Micros::from_secs(6));
     assert_eq!(net.lead(), second);
@@ -174,7 +174,7 @@ fn lead_whose_number_a_voter_has_promised_to_another_one_takes_the_next_and_has_
     let lead = net.lead();
     let term = net.electors[&lead].lead().term();
     let other = three().voters().map(|(voter, _)| voter).find(|voter| voter.member != lead).unwrap();
-    // To whom it has promised it counts for nothing: neither would ever vote for the other.
+    // The owner of the promised term does not matter: neither would ever vote for the other.
     for owner in [id(0), id(u128::MAX)] {
         let before = net.electors[&lead].lead().term();
         let promised = Term { number: before.number, owner };
@@ -273,7 +273,7 @@ fn elector_whose_disk_is_lost_answers_for_no_earlier_life() {
     net.disks.insert(other, Vec::new());
     net.start(other);
     assert_ne!(net.electors[&other].life(), Incarnation(other.0));
-    // Now both of the others are needed.
+    // Now both remaining voters are needed.
     let third = three().voters().map(|(voter, _)| voter.member).find(|m| *m != lead && *m != other).unwrap();
     net.electors.remove(&third);
     net.pass(Micros::from_secs(10));
@@ -287,7 +287,7 @@ fn elector_whose_disk_is_lost_answers_for_no_earlier_life() {
 
 #[test]
 fn lead_stays_in_office_when_a_member_dies_as_it_becomes_a_voter() {
-    // The second of a growing cluster, and the one that was to replace a dead voter.
+    // Two cases: the second voter of a growing cluster, and the replacement for a dead voter.
     for before in [Electorate::of_one(voter(1)), three()] {
         let mut net = Net::of(&before, &[]);
         net.pass(Micros::from_secs(3));
@@ -430,7 +430,8 @@ fn first_lead_with_a_longer_lease_than_its_voters_is_alone_whenever_it_is_cut_of
     }
 }
 
-/// The cut comes at every moment of the election, so also before, and while, the voters get the longer lease's record.
+/// Cuts the lead off at every moment of the election, including before and while the voters receive the
+/// record of the longer lease.
 #[test]
 fn lead_with_a_longer_lease_than_its_voters_know_of_is_alone_whenever_it_is_cut_off() {
     let mut net = Net::of(&three(), &[]);
@@ -441,7 +442,7 @@ fn lead_with_a_longer_lease_than_its_voters_know_of_is_alone_whenever_it_is_cut_
             let mut net = net.clone();
             lengthen_lease(&mut net, lead);
             if lags {
-                // A term that only its own records have: the voters lack even the record of it.
+                // Start a term that exists only in the lead's own journal: the voters have no record of it.
                 net.start(lead);
                 while net.electors[&lead].in_office().is_none() {
                     net.pass(Micros::from_millis(1));

@@ -1,42 +1,44 @@
-//! How restless elections have been of late.
+//! Election back-off: longer waits after terms that follow each other quickly.
 //!
-//! Where processors or links are at their limit, answers of voters come later than their leases allow. A lead then loses
-//! its office although nobody has failed, all nodes have to be heard anew, and that load brings about the next election.
-//! So terms that follow each other quickly make voters wait longer before they stand, and a lead wait longer for answers
-//! (binary exponential back-off, Metcalfe and Boggs, CACM 1976). After one failure nothing is slower than without.
+//! If CPUs or links are saturated, voters answer later than their leases allow. The lead then steps down
+//! although no member has failed, all nodes must report again, and that load causes the next election. So
+//! after short-lived terms, voters wait longer before they run for election and a lead waits longer for
+//! answers (binary exponential back-off, Metcalfe and Boggs, CACM 1976). A single failure causes no extra
+//! delay.
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Leases of a voter after which a term counts as calm.
+/// A term that lasts this many voter leases counts as stable.
 const CALM_LEASES: u64 = 20;
-/// Most doublings.
+/// Maximum number of times the wait is doubled.
 const DOUBLINGS_MAX: u32 = 4;
 
-/// See the module.
+/// Tracks short-lived terms to compute the back-off factor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Unrest {
-    /// Terms in a row that followed the one before before that was calm.
+    /// Number of consecutive terms that ended before they became stable.
     hasty: u32,
-    /// When the last term began, as far as this member took part.
+    /// Start of the last term in which this member took part.
     began: Option<BootTime>,
 }
 
 impl Unrest {
-    /// A new term is voted for. The lead of the one before was served until `served`; `lease` is that of a voter.
+    /// Records a vote for a new term. `served` is the end of the last lease granted to the previous lead;
+    /// `lease` is a voter's lease.
     pub(super) fn term_begins(&mut self, now: BootTime, served: BootTime, lease: Micros) {
         let hasty = self.began.is_some() && !self.is_calm(served, lease);
         self.hasty = if hasty { self.hasty.saturating_add(1) } else { 0 };
         self.began = Some(now);
     }
 
-    /// The term has ended whose lead was served until `served`: one that lasted leaves no unrest behind.
+    /// Records the end of a term whose lead had a lease until `served`. A stable term resets the back-off.
     pub(super) fn term_ends(&mut self, served: BootTime, lease: Micros) {
         if self.is_calm(served, lease) {
             *self = Self::default();
         }
     }
 
-    /// How many times longer than usual is to be waited for a lead that was served until `served`.
+    /// Returns the multiplier for waits, given that the last lead had a lease until `served`.
     pub(super) fn factor(&self, served: BootTime, lease: Micros) -> u64 {
         if self.is_calm(served, lease) { 1 } else { 1 << self.hasty.saturating_sub(1).min(DOUBLINGS_MAX) }
     }
@@ -57,7 +59,7 @@ mod tests {
         let mut unrest = Unrest::default();
         let (mut factors, mut served) = (Vec::new(), BootTime(0));
         for n in 0..8 {
-            // However long nobody led in between.
+            // The time without a lead between terms does not matter.
             let now = BootTime(1_000 + n * 200 * LEASE.0);
             unrest.term_begins(now, served, LEASE);
             served = now + Micros(50);
@@ -79,7 +81,7 @@ mod tests {
         hasty.term_ends(BootTime(2_500), LEASE);
         assert_eq!(hasty, unrest);
         unrest.term_ends(BootTime(2_400) + Micros(LEASE.0 * CALM_LEASES), LEASE);
-        // Its own vote binds nobody any more: it looks as if it had served nobody.
+        // A lead that steps down releases its own vote, so it appears never to have granted a lease.
         assert_eq!(unrest.factor(BootTime(0), LEASE), 1);
     }
 }

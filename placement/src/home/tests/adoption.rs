@@ -1,4 +1,4 @@
-//! Applications whose home is gone.
+//! Tests of adoption: applications whose home is gone.
 
 use codeco_protocol::wire;
 use codeco_protocol::workload::PartitionPolicy;
@@ -19,7 +19,7 @@ fn adoptable(partition: PartitionPolicy) -> AppSpec {
 }
 
 impl Play {
-    /// A home by itself, with nothing yet.
+    /// Creates the home `id` from `journal`.
     fn of(id: MemberId, journal: Vec<HomeRecord>) -> Self {
         let home = Home::recover(HomeConfig::new(id, 1), &journal);
         let terms = BTreeMap::from([(EAST, 1), (WEST, 1)]);
@@ -40,7 +40,7 @@ impl Play {
         self.feed(HomeInput::Copy { from, message })
     }
 
-    /// Sees these members alive, and what they keep of the application.
+    /// Feeds a view with these live members and their backups of the application.
     fn sees(&mut self, alive: &[MemberId], keep: &[(MemberId, Epoch)]) -> Vec<(MemberId, M)> {
         self.feed(HomeInput::Others(Others {
             alive: alive.iter().copied().collect(),
@@ -63,7 +63,7 @@ fn kept(sent: &[(MemberId, M)], to: MemberId) -> M {
     found.unwrap_or_else(|| panic!("nothing to {to:?}: {sent:?}")).1.clone()
 }
 
-/// An application at its home, placed in the east, and a member that keeps a copy of it.
+/// Returns a home with an application placed in the east, and a keeper with its backup.
 fn home_and_keeper(partition: PartitionPolicy) -> (Play, Play) {
     let mut old = Play::of(OLD, vec![]);
     let asked = old.apply(adoptable(partition));
@@ -108,7 +108,7 @@ fn keeper_adopts_an_application_whose_home_is_silent_for_long_enough_and_offers_
     );
     assert_eq!(offered.count(), 2, "{sent:?}");
     assert!(recalls(&sent).is_empty());
-    // And so it is after a restart, from the records and from what stands for them.
+    // The same holds after a restart, from the journal and from a snapshot.
     assert_eq!(keeper.again().epoch(), Some(epoch));
     let compacted = Home::recover(HomeConfig::new(KEEPER, 1), &keeper.home.snapshot());
     assert_eq!(compacted, Home::recover(HomeConfig::new(KEEPER, 1), &keeper.journal));
@@ -166,7 +166,7 @@ fn home_that_comes_back_and_hears_of_its_successor_gives_up_touches_nothing_and_
     let told = back.gets(KEEPER, copy.clone());
     assert!(recalls(&told).is_empty() && offers(&told).is_empty(), "{told:?}");
     assert_eq!((back.epoch(), back.copied()), (None, keeper.epoch()));
-    // It says so only once nobody can adopt from the copies that it has given away.
+    // The old home acknowledges only once no member can adopt from the backups it sent.
     assert!(!any_kept(&told), "{told:?}");
     assert_eq!(dropped(&told), [KEEPER, OTHER]);
     let gone = |from| {
@@ -248,7 +248,7 @@ fn keeper_told_to_drop_its_copy_takes_none_that_comes_late() {
     restarted.now = restarted.now + crate::home::INQUIRY_MAX;
     let late = kept(&restarted.keeps(&[KEEPER]), KEEPER);
     let epoch = Epoch { number: 1, owner: OLD };
-    // However many were dropped before.
+    // This holds however many backups were dropped before.
     for other in 2..10_003 {
         keeper.home.note_dropped(AppUid(other), epoch);
     }
@@ -261,7 +261,7 @@ fn keeper_told_to_drop_its_copy_takes_none_that_comes_late() {
 #[test]
 fn home_takes_back_a_mandate_that_its_successor_does_not_know_of() {
     let (mut old, mut keeper, _) = adopted();
-    // Given after the copy was made.
+    // This mandate is given after the backup was made.
     let mut spec = adoptable(PartitionPolicy::Autonomous);
     spec.services[0].replicas = 3;
     let asked = old.apply(spec);
@@ -338,7 +338,7 @@ fn home_deletes_what_may_be_adopted_only_once_all_who_could_do_so_know_of_it() {
     let others = Others { forgotten: BTreeSet::from([OTHER]), ..Others::default() };
     old.feed(HomeInput::Others(others));
     assert_eq!(old.home.apps().count(), 0, "it is gone for good, and the keeper knows");
-    // The keeper has not heard that it may drop its copy. Left alone, it finishes the deletion and starts nothing.
+    // The keeper missed the `Drop`. Left alone, it completes the deletion and starts nothing.
     keeper.sees(&[KEEPER], &[]);
     keeper.now = keeper.now + AFTER;
     let sent = keeper.sees(&[KEEPER], &[]);
@@ -348,7 +348,7 @@ fn home_deletes_what_may_be_adopted_only_once_all_who_could_do_so_know_of_it() {
     );
 }
 
-/// A message of a member that has an application, or says so.
+/// Returns a `Keep` message with arbitrary records.
 fn keep(records: Vec<HomeRecord>, revision: u64) -> M {
     let records = wire::encode(&AppRecords(records)).unwrap().into();
     M::Keep { app: AppUid(1), epoch: Epoch { number: 1, owner: OLD }, revision, records }
@@ -364,7 +364,7 @@ fn copy_that_holds_copies_in_copies_is_refused_and_not_followed() {
     let mut keeper = Play::of(KEEPER, vec![]);
     let mut records = wire::encode(&AppRecords(vec![applied(app(1, 100))])).unwrap();
     let epoch = Epoch { number: 1, owner: OLD };
-    // A few hundred are enough: each would be read in the middle of reading the one around it.
+    // A few hundred levels are enough: each would be decoded recursively inside the outer one.
     for _ in 0..400 {
         let inner = HomeRecord::Copied { app: AppUid(1), epoch, revision: 1, records: records.into() };
         records = wire::encode(&AppRecords(vec![applied(app(1, 100)), inner])).unwrap();

@@ -1,4 +1,4 @@
-//! Who is asked for when, and what is said where nobody takes a replica.
+//! Tests of the order of bid requests, and of the events for unplaceable replicas.
 
 use codeco_protocol::demands::Priority;
 use codeco_protocol::workload::PartitionPolicy;
@@ -6,7 +6,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::*;
 
 impl Play {
-    /// The east has no room for what it is asked for; the west says nothing.
+    /// The east refuses every demand for lack of room; the west does not answer.
     fn refuses(&mut self, asked: &[(MemberId, M)]) -> Vec<HomeOutput> {
         let mut out = vec![];
         for (_, message) in asked.iter().filter(|(lead, _)| *lead == EAST) {
@@ -34,7 +34,7 @@ fn replica_of_a_low_class_is_asked_for_although_some_of_a_higher_one_find_no_roo
     let asks_for_the_low_one = |sent: &[(MemberId, M)]| {
         sent.iter().any(|(_, m)| matches!(m, M::BidRequest { context, .. } if context.uid == AppUid(9)))
     };
-    // Some of them are being asked for at any time.
+    // At any time, one of them has a round of bids open.
     for uid in 1..5 {
         let asked = play.apply(named(uid, Priority::Gold));
         play.refuses(&asked);
@@ -73,7 +73,7 @@ fn mandate_whose_records_end_before_its_offer_waits_for_its_cluster_or_an_operat
     let mut play = Play::new();
     let asked = play.apply(app(1, 100));
     play.bids(&asked, EAST);
-    // A backup has only the first records of that step. The east may run the replica, and is silent.
+    // The backup has only the first records of that step. The east may be running the replica, and is silent.
     let upto = play.journal.iter().position(|record| matches!(record, HomeRecord::Mandated { .. })).unwrap();
     let journal = play.journal[..=upto].to_vec();
     let home = Home::recover(HomeConfig::new(HOME, 1), &journal);

@@ -1,4 +1,4 @@
-//! A home that misses most of its clusters at once, and the pace of what it takes away.
+//! Tests of the home's brake, and of the rate limit for destructive steps.
 
 use codeco_protocol::workload::PartitionPolicy;
 
@@ -13,7 +13,8 @@ fn name_of(lead: MemberId) -> ClusterName {
 }
 
 impl Play {
-    /// One replica in the east that may start elsewhere after [`LIMIT`]; all three clusters have been heard.
+    /// Returns a home with three reachable clusters, and one replica in the east that may start elsewhere
+    /// after [`LIMIT`].
     fn among_three() -> Self {
         let mut play = Self::new();
         play.hears(&ALL);
@@ -28,7 +29,7 @@ impl Play {
         play
     }
 
-    /// These clusters are heard, and their leads ask whether the home is there; the others are silent.
+    /// Marks the given clusters as reachable and delivers a `Watch` from each; the others are silent.
     fn hears(&mut self, heard: &[MemberId]) -> Vec<(MemberId, M)> {
         let list = ALL.map(|lead| facts(name_of(lead), term(1, lead), heard.contains(&lead)));
         let mut sent = self.feed(HomeInput::Clusters(list.to_vec()));
@@ -47,7 +48,7 @@ impl Play {
         }
     }
 
-    /// Whether the replica is given to another cluster within `span`.
+    /// Returns `true` if the home requests bids to move the replica within `span`.
     fn moves_within(&mut self, span: Micros, heard: &[MemberId]) -> bool {
         let end = self.now + span;
         while self.now < end {
@@ -132,7 +133,7 @@ fn home_told_that_fewer_copies_are_wanted_takes_them_away_at_a_bounded_pace_but_
     assert_eq!(recalling(&play), 32);
     play.waits(Micros::from_secs(1));
     assert_eq!(recalling(&play), 40);
-    // The wrong number is taken back in time.
+    // The wrong replica count is corrected in time.
     play.apply(app(60, 100));
     play.waits(Micros::from_secs(60));
     assert_eq!(recalling(&play), 40);

@@ -1,4 +1,4 @@
-//! Silent clusters, and two copies after one was heard again.
+//! Tests of silent clusters, and of resolving two copies after a reconnect.
 
 use codeco_protocol::workload::PartitionPolicy;
 
@@ -15,7 +15,7 @@ fn spec(partition: PartitionPolicy, on_reconnect: OnReconnect) -> AppSpec {
     spec
 }
 
-/// One replica in the east, which has just asked whether the home is there.
+/// Returns a home with one replica in the east, whose lead has just sent a `Watch`.
 fn in_the_east(partition: PartitionPolicy, on_reconnect: OnReconnect) -> Play {
     let mut play = Play::new();
     let asked = play.apply(spec(partition, on_reconnect));
@@ -45,7 +45,7 @@ impl Play {
         self.hear(lead, M::Returned { term, epoch, mandate: MandateId(mandate), replica: replica(0) })
     }
 
-    /// A lead asks; the mandates that it is told are void.
+    /// Delivers a lead's `Watch`, and returns the mandates that the answer declares void.
     fn watched(&mut self, lead: MemberId) -> Vec<MandateId> {
         let watch =
             M::Watch { nonce: 7, term: term(self.terms[&lead], lead), allowance: Micros::from_secs(3) };
@@ -57,7 +57,7 @@ impl Play {
         lost.expect("the home answers").into_iter().map(|(_, mandate)| mandate).collect()
     }
 
-    /// Until something is asked for or offered, at most `span`.
+    /// Advances time until the home requests bids, for at most `span`.
     fn until_asked(&mut self, span: Micros) -> Vec<(MemberId, M)> {
         let end = self.now + span;
         while self.now < end {
@@ -78,7 +78,7 @@ impl Play {
         sent.iter().filter_map(recall).collect()
     }
 
-    /// The west has a second copy, and the east is heard again with what it has.
+    /// Returns a home with a second copy in the west, after the east has reconnected and reported its copy.
     fn doubled(rule: OnReconnect, attempt: u64) -> Self {
         let mut play = in_the_east(PartitionPolicy::Autonomous, rule);
         let asked = play.until_asked(Micros::from_secs(40));
@@ -105,7 +105,7 @@ fn home_gives_a_fenced_replica_of_a_silent_cluster_away_only_after_its_count_has
         [(WEST, term(1, WEST), MandateId(2))],
         "not to the silent one"
     );
-    // After a crash it is known who has what.
+    // The mandates' holders are still known after a crash.
     let mut play = Play::on(play.home.snapshot());
     assert_eq!(play.watched(EAST), [MandateId(1)], "the old right is void");
     assert_eq!(play.recalled(Micros::from_secs(1)), [(EAST, MandateId(1))]);
@@ -166,7 +166,7 @@ fn home_keeps_the_declared_one_of_two_copies_and_asks_the_other_back_when_that_o
     ] {
         let mut play = Play::doubled(rule, attempt);
         assert_eq!(play.recalled(Micros::from_secs(1)), [dropped], "{rule:?}");
-        // As it is written down, so it goes on after a crash.
+        // The decision is journalled, so it holds after a crash.
         let mut play = Play::on(play.journal.clone());
         assert_eq!(play.recalled(Micros::from_secs(1)), [dropped], "{rule:?}");
         play.gives_back(dropped.0, dropped.1.0);
@@ -246,7 +246,7 @@ fn home_stops_no_copy_for_one_in_a_cluster_that_is_silent_by_now() {
     assert_eq!(play.watched(WEST), [MandateId(2)]);
 }
 
-/// Whoever had a replica last is the same after a restart, whether from all records or from their snapshot.
+/// A replica's last cluster is the same after a restart from the full journal and from a snapshot.
 #[test]
 fn home_snapshot_stands_for_its_records_through_loss_and_reconciliation_in_any_order() {
     let name = |cluster: &str| ClusterName::new(cluster).unwrap();

@@ -1,10 +1,10 @@
-//! Copies of an application on other members.
+//! Tests of application backups on other members.
 
 use super::*;
 
 const KEEPER: MemberId = MemberId(7);
 
-/// The revision of the application that a keeper was last sent.
+/// Returns the revision last sent to the keeper.
 fn sent_revision(sent: &[(MemberId, M)]) -> u64 {
     let mut revisions = sent.iter().filter_map(|(to, message)| match message {
         M::Keep { revision, .. } if *to == KEEPER => Some(*revision),

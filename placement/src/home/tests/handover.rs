@@ -1,11 +1,11 @@
-//! What a copy in one cluster has left for the next one in another.
+//! Tests of passing a checkpoint from a copy in one cluster to the next copy in another.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::workload::ContainerSpec;
 
 use super::*;
 
-/// What the copy that is offered is told.
+/// Returns the checkpoint in the offer.
 fn told(sent: &[(MemberId, M)]) -> Option<Checkpoint> {
     let spec = sent.iter().find_map(|(_, message)| match message {
         M::Offer { spec, .. } => Some(spec),
@@ -18,7 +18,7 @@ fn seven() -> Checkpoint {
     Checkpoint { reference: Reference::read(b"7").unwrap(), fresh: true }
 }
 
-/// A copy runs in the east, and was told of nothing.
+/// Returns a home with a copy in the east that was offered without a checkpoint.
 fn in_the_east() -> Play {
     let mut play = Play::new();
     let mut spec = app(1, 100);
@@ -37,7 +37,7 @@ fn in_the_east() -> Play {
     play
 }
 
-/// The first mandate comes back from the east, with this.
+/// Returns the message with which the east hands back the first mandate and `checkpoint`.
 fn back(checkpoint: Checkpoint) -> M {
     let (term, epoch) = (term(1, EAST), Epoch { number: 1, owner: HOME });
     M::HandedBack { term, epoch, mandate: MandateId(1), replica: replica(0), declined: None, checkpoint }
@@ -55,7 +55,7 @@ fn home_passes_on_what_came_back_with_a_mandate_and_calls_it_fresh_to_the_next_c
     let mut play = Play::on(play.home.snapshot());
     assert_eq!(told(&play.waits(Micros::from_secs(1))), Some(fresh.clone()), "also after a restart");
 
-    // The west gives it back without a word: what ran there nobody knows.
+    // The west returns the mandate without a checkpoint, so it is unknown what ran there.
     let (term, replica) = (super::term(1, WEST), super::replica(0));
     let asked = play.hear(WEST, M::Returned { term, epoch, mandate: MandateId(2), replica });
     let old = Checkpoint { fresh: false, ..fresh };

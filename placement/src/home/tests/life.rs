@@ -1,10 +1,10 @@
-//! Changes that go wrong, jobs, pins, history, and a cluster that is gone.
+//! Tests of failing rollouts, jobs, pins, manifest history and lost clusters.
 
 use codeco_protocol::api::load_manifests;
 
 use super::*;
 
-/// Service `s` with further rules of placement, resolved as a hub does.
+/// Returns service `s` with extra placement rules, resolved from a manifest as a hub does.
 fn written(pod: &str, placement: &str) -> AppSpec {
     let text = format!(
         "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, spec: {{placement: {{{placement}}}, \
@@ -56,7 +56,7 @@ impl Play {
         self.write(out);
     }
 
-    /// The home after a restart from its journal, which must be the same as from a snapshot.
+    /// Returns the home after a restart, asserting that its journal and its snapshot give the same state.
     fn restarted(&self) -> Self {
         let recovered = |records: &[HomeRecord]| Home::recover(HomeConfig::new(HOME, 1), records).snapshot();
         assert_eq!(recovered(&self.journal), recovered(&self.home.snapshot()));

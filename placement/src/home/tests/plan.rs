@@ -1,9 +1,9 @@
-//! Plans: what applying would do.
+//! Tests of plans (dry runs of an apply).
 
 use super::*;
 
 impl Play {
-    /// Begins a plan: its number, and who is asked about which replicas.
+    /// Starts a plan and returns its id and the bid requests sent.
     fn plans(&mut self, spec: AppSpec) -> (u64, Vec<(MemberId, M)>) {
         let mut out = vec![];
         let request = self.home.begin_plan(self.now, spec, &mut out).unwrap();
@@ -15,7 +15,7 @@ impl Play {
     }
 }
 
-/// The replicas that each is asked about.
+/// Returns the replica indices that each lead is asked about.
 fn demanded(asked: &[(MemberId, M)]) -> Vec<(MemberId, Vec<u32>)> {
     let indexes = |demands: &[Demand]| demands.iter().map(|demand| demand.replica.index).collect();
     let demands = asked.iter().filter_map(|(lead, message)| match message {

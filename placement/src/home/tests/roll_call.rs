@@ -1,4 +1,4 @@
-//! Homes whose journals and keepers lack a mandate.
+//! Tests of the roll call: homes whose journal and keepers lack a mandate.
 
 use codeco_protocol::messages::CopyAnswer;
 use codeco_protocol::token::ORIGIN;
@@ -8,7 +8,8 @@ use super::*;
 
 const KEEPER: MemberId = MemberId(7);
 
-/// A home from a backup that knows both clusters and no application. Its keeper has `spec`, without any mandate.
+/// Returns a home restored from a backup with both clusters and no application. Its keeper has `spec`,
+/// without any mandate.
 fn restored(spec: AppSpec) -> Play {
     let mut before = Play::new();
     let mut out = vec![];
@@ -25,7 +26,8 @@ fn restored(spec: AppSpec) -> Play {
 }
 
 impl Play {
-    /// A mandate is offered within so many seconds, in which the leads of `bidding` answer all requests.
+    /// Returns `true` if a mandate is offered within `seconds`, while the leads in `bidding` answer all
+    /// requests.
     fn offers_within(&mut self, seconds: u64, bidding: &[MemberId]) -> bool {
         (0..seconds * 10).any(|_| {
             let mut sent = self.waits(Micros::from_millis(100));
@@ -38,7 +40,7 @@ impl Play {
         self.home.apps[&AppUid(1)].replica(&replica(0).service, 0).unwrap().waiting.clone().unwrap()
     }
 
-    /// The west is heard from now on; returns the next requests for bids.
+    /// Makes the west reachable and returns the next bid requests.
     fn west_is_back(&mut self) -> Vec<(MemberId, M)> {
         self.terms.insert(WEST, 1);
         [self.sees_clusters(), self.waits(Micros::from_secs(1))].concat()

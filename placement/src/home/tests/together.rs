@@ -1,11 +1,11 @@
-//! Services that ASSURED channels connect.
+//! Tests of services connected by ASSURED channels.
 
 use codeco_protocol::units::BitsPerSecond;
 use codeco_protocol::workload::ChannelSpec;
 
 use super::*;
 
-/// Two copies of a cache, which come first in the alphabet, and the source they have an ASSURED channel to.
+/// Returns two replicas of a cache, which sorts first by name, with an ASSURED channel to a source.
 fn connected() -> AppSpec {
     let mut spec = app(1, 100);
     let [cache, source] = ["cache", "source"].map(|name| ServiceName::new(name).unwrap());
@@ -34,6 +34,6 @@ fn home_placing_services_that_assured_channels_connect_keeps_them_in_one_cluster
     let mut play = Play::new();
     let asked = play.apply(connected());
     let offered = offers(&play.bids(&asked, EAST));
-    // Two copies are better apart, but then the source would be beside neither.
+    // The two copies would score better apart, but then no cluster would suit the source.
     assert_eq!(offered.iter().map(|(lead, ..)| *lead).collect::<Vec<_>>(), [EAST; 3]);
 }

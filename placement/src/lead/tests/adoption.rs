@@ -1,4 +1,4 @@
-//! Another home speaks for an application.
+//! Tests of the adoption of an application by another home.
 
 use super::*;
 
@@ -32,12 +32,12 @@ fn lead_offered_the_same_mandate_by_the_next_home_answers_to_it_and_leaves_what_
     let sent = play.hear(HEIR, offer);
     assert!(matches!(sent[..], [(HEIR, M::Accepted { token: t, .. })] if t == token), "{sent:?}");
     assert_eq!(play.stage().placement().map(|p| p.token), Some(token));
-    // Who spoke for it before is not obeyed any more, however it asks.
+    // All messages from the previous home are now ignored.
     let late = play.adoptable(EPOCH, 1, 2);
     assert!(play.hear(HOME, late).is_empty());
     assert!(play.recalled(1).is_empty(), "nor told that the mandate is back");
     assert_eq!(play.stage().placement().map(|p| p.token), Some(token));
-    // A change by the next home is one like any other, and so it is for the next lead.
+    // An update from the new home is handled like any other, also by the next lead.
     for journal in [play.journal.clone(), play.lead.snapshot()] {
         let mut next = Play::on(journal);
         next.joins(N2, 800);

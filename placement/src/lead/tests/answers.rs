@@ -1,11 +1,11 @@
-//! Nodes that answer late, or say that they have less room than the lead thinks.
+//! Tests of nodes that answer late, or report less room than the lead assumes.
 
 use super::*;
 
 const SECOND: Micros = Micros::from_secs(1);
 
 impl Play {
-    /// The home offers a copy that takes `cpu`.
+    /// The home offers a replica that requests `cpu`.
     pub(super) fn wants(&mut self, replica: &ReplicaId, cpu: u64) -> Vec<(MemberId, M)> {
         let mut offer = self.offer(1, 1, PartitionPolicy::Autonomous);
         if let M::Offer { replica: offered, spec, .. } = &mut offer {
@@ -15,7 +15,7 @@ impl Play {
         self.hear(HOME, offer)
     }
 
-    /// Both nodes ask for their leases, after `span`.
+    /// Advances time by `span`, then both nodes request their leases.
     fn after(&mut self, span: Micros) -> Vec<(MemberId, M)> {
         self.now = self.now + span;
         let mut sent = self.asks(N1, 1_000, vec![]);
@@ -66,7 +66,7 @@ fn node_that_refuses_is_not_charged_twice_for_what_it_has_promised_since_it_last
     play.hear(N1, M::Reserved { replica: of(0), token });
     play.hear(N1, M::Committed { replica: of(0), token });
     let (_, token) = reserve(&play.wants(&of(1), 600)).unwrap();
-    // Others use more of it by now.
+    // Foreign pods now use more of the node.
     let reason = ClosedReason::NoRoom("cpu".into());
     play.hear(N1, M::Closed { replica: of(1), token, reason, free: size(500) });
     assert!(reserve(&play.wants(&of(2), 501)).is_none());

@@ -1,4 +1,4 @@
-//! A lead that misses most of its cluster at once.
+//! Tests of the brake: a lead loses most of its cluster at once.
 
 use super::*;
 
@@ -7,7 +7,7 @@ const N4: NodeId = MemberId(4);
 const LONG: Micros = Micros::from_secs(8);
 
 impl Play {
-    /// Four nodes; the first has a copy, and then only the last is heard.
+    /// Sets up four nodes with a copy on the first. Then all but the last go silent.
     fn misses_most(partition: PartitionPolicy) -> (Self, Token) {
         let mut play = Self::with_nodes();
         play.joins(N3, 800);
@@ -74,7 +74,7 @@ fn lead_whose_brake_holds_keeps_what_a_node_that_comes_back_still_runs() {
 #[test]
 fn lead_whose_brake_holds_places_anew_what_a_node_that_comes_back_has_lost() {
     let (mut play, token) = Play::misses_most(PartitionPolicy::Fence);
-    // Fenced, and closed there by the guard: the lease was waited out.
+    // The lease was waited out, so the node's guard has stopped the `fence` copy.
     play.asks(N1, 900, vec![brief(token)]);
     let sent = play.closed(N1, token, ClosedReason::Stopped);
     assert!(reserve(&sent).is_some(), "it need not wait for anybody: {sent:?}");
@@ -105,7 +105,7 @@ fn lead_told_by_an_operator_that_the_missing_are_gone_moves_at_once_and_so_does_
         let sent = next.hears_only(LONG, &[N4]);
         assert!(reserve(&sent).is_some(), "those who are gone do not count: {sent:?}");
         assert_eq!(next.missing(), None);
-        // One that comes back counts again.
+        // A node that comes back is counted again.
         next.joins(N1, 700);
         next.joins(N2, 700);
         next.hears_only(LONG, &[N4]);

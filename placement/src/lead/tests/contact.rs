@@ -1,4 +1,4 @@
-//! What may run while its home is silent.
+//! Tests of replicas whose home is silent.
 
 use super::*;
 

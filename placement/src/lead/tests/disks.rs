@@ -1,4 +1,4 @@
-//! A new lead hears reports that are out of date: from a disk that has gone back, from a clone, or merely late.
+//! Tests of a new lead that receives outdated reports: from a rolled-back disk, from a clone, or simply late.
 
 use super::*;
 

@@ -1,11 +1,11 @@
-//! Replicas that talk to each other, and are offered one by one.
+//! Tests of bid hints: communicating replicas that are offered one by one.
 
 use codeco_protocol::messages::Demand;
 use codeco_protocol::workload::ChannelSpec;
 
 use super::*;
 
-/// Two nodes that are far from each other, of which the one with less room has a disk.
+/// Sets up two distant nodes. Only the one with less room has the `disk` label.
 fn apart() -> Play {
     let mut play = Play::with_nodes();
     for (node, other) in [(N1, N2), (N2, N1)] {
@@ -16,7 +16,7 @@ fn apart() -> Play {
     play
 }
 
-/// The home asks for bids for a service, and for one that it talks to, which needs the disk.
+/// The home requests a bid for two communicating services, of which the second needs the disk.
 fn asks_for_both(play: &mut Play) -> AppContext {
     let M::Offer { context, .. } = play.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
     let name = |name: &str| ServiceName::new(name).unwrap();

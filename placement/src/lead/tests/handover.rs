@@ -1,4 +1,4 @@
-//! What a copy has left, and who is told.
+//! Tests of checkpoint hand-over between copies.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::workload::ContainerSpec;
@@ -9,7 +9,7 @@ fn seven() -> Reference {
     Reference::read(b"7").unwrap()
 }
 
-/// What the copy that is committed is told.
+/// Returns the checkpoint in the Commit that was sent.
 fn told(sent: &[(MemberId, M)]) -> Option<Checkpoint> {
     let spec = sent.iter().find_map(|(_, message)| match message {
         M::Commit { spec, .. } => Some(spec),
@@ -19,12 +19,12 @@ fn told(sent: &[(MemberId, M)]) -> Option<Checkpoint> {
 }
 
 impl Play {
-    /// A copy that may run once only, with a container that can be told something.
+    /// Offers a `fence` replica with a container that can receive a checkpoint.
     fn offers(&mut self, generation: u64) -> Vec<(MemberId, M)> {
         self.offers_with(generation, None)
     }
 
-    /// The same, with what its home knows to be left.
+    /// Like `offers`, with the checkpoint known to the home.
     fn offers_with(&mut self, generation: u64, left: Option<&Checkpoint>) -> Vec<(MemberId, M)> {
         let container = ContainerSpec {
             name: "c".into(),
@@ -43,7 +43,7 @@ impl Play {
         self.hear(HOME, offer)
     }
 
-    /// The copy that was reserved is committed; what it is told.
+    /// Commits the reserved copy. Returns the checkpoint it is given.
     fn commits(&mut self, node: NodeId, token: Token) -> Option<Checkpoint> {
         let sent = self.hear(node, M::Reserved { replica: replica(), token });
         self.hear(node, M::Committed { replica: replica(), token });
@@ -65,7 +65,7 @@ fn lead_gives_the_next_copy_what_the_last_one_has_left_also_after_a_takeover_and
     assert!(taken(&play.hear(node, left(first))), "the answer was lost");
     assert_eq!(play.journal.len(), written);
 
-    // This lead dies before it hears that the copy is closed.
+    // This lead dies before it learns that the copy is closed.
     let mut play = Play::on(play.journal);
     assert!(!taken(&play.hear(node, left(first))), "its node has not reported: the copy may be the last one");
     play.joins(N1, 1_000);
@@ -76,14 +76,15 @@ fn lead_gives_the_next_copy_what_the_last_one_has_left_also_after_a_takeover_and
     let fresh = Checkpoint { reference: seven(), fresh: true };
     assert_eq!(play.commits(second.node, second.token), Some(fresh));
 
-    // The next one is lost without a word; the one before it has nothing to say any more.
+    // The second copy is lost without leaving a checkpoint. Further messages about the first copy change
+    // nothing.
     let other = if second.node == N1 { N2 } else { N1 };
     let (node, third) = reserve(&play.passes(Micros::from_secs(4), other, &[])).expect("waited out");
     assert!(taken(&play.hear(N1, left(first))));
     let old = Checkpoint { reference: seven(), fresh: false };
     assert_eq!(play.commits(node, third), Some(old.clone()));
 
-    // Its home gets it back with the mandate, however often it asks.
+    // The checkpoint goes back to the home with the mandate, on every repeated recall.
     play.recalled(1);
     let back = |m: &M| matches!(m, M::HandedBack { declined: None, checkpoint, .. } if *checkpoint == old);
     assert!(any(&play.closed(node, third, ClosedReason::Stopped), back));
@@ -93,7 +94,8 @@ fn lead_gives_the_next_copy_what_the_last_one_has_left_also_after_a_takeover_and
     assert!(any(&play.recalled(1), back));
 }
 
-/// The copy on the first node is to end, leaves something, and its node falls silent.
+/// Sets up a copy on the first node, and returns the checkpoint message that its silent node will deliver
+/// late.
 fn silent() -> (Play, Token, M) {
     let mut play = Play::with_nodes();
     let (node, first) = reserve(&play.offers(1)).unwrap();
@@ -165,7 +167,7 @@ fn lead_told_later_of_what_was_left_before_its_own_copies_does_not_call_it_fresh
     let mut play = Play::with_nodes();
     let (node, first) = reserve(&play.offers(1)).unwrap();
     assert_eq!(play.commits(node, first), None);
-    // A cluster that was lost has come back, and has given the copy before that one back.
+    // A lost cluster has returned and handed back the checkpoint of an earlier copy.
     let left = Checkpoint { reference: seven(), fresh: true };
     play.offers_with(2, Some(&left));
     let (node, second) = reserve(&play.closed(node, first, ClosedReason::Stopped)).unwrap();

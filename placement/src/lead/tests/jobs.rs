@@ -1,4 +1,4 @@
-//! Jobs, and the version that a copy gets after the loss of its node.
+//! Tests of jobs, and of the version that a copy runs after the loss of its node.
 
 use codeco_protocol::units::WallTime;
 use codeco_protocol::workload::ContainerSpec;

@@ -1,4 +1,4 @@
-//! Nodes that others have a say in: taints, pods ended or refused by somebody else, as many replicas as a node takes.
+//! Tests of nodes that CODECO does not control alone: taints, evicted or rejected pods, and pod limits.
 
 use codeco_protocol::resources::PODS;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration};
@@ -66,7 +66,7 @@ fn copy_that_somebody_else_ends_is_followed_by_one_elsewhere_before_it_is_gone()
     assert_ne!(next, node);
     play.hear(next, M::Reserved { replica: replica(), token: second });
     play.hear(next, M::Committed { replica: replica(), token: second });
-    // The old one ends by itself.
+    // The old copy ends by itself.
     play.closed(node, first, ClosedReason::Rejected("evicted".into()));
     assert!(matches!(play.stage(), Stage::Held(p) if p.token == second));
 
@@ -108,7 +108,8 @@ fn copy_that_every_node_rejects_is_tried_ever_more_rarely_and_then_handed_back()
 
 #[test]
 fn copy_that_one_node_rejects_waits_a_moment_for_room_on_others_and_then_asks_it_again() {
-    // Where it is placed at last, and after how many seconds. `selector`: labels that only the first node has.
+    // Returns the node it is finally placed on, and after how many seconds. With `selector`, it needs labels
+    // that only the first node has.
     let placed_again = |others_full_for: u64, selector: bool| {
         let mut play = Play::with_nodes();
         let labels = if selector { vec![("disk".to_owned(), "fast".to_owned())] } else { vec![] };

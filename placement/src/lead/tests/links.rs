@@ -1,4 +1,4 @@
-//! What is reserved on links: while a copy is being replaced, and for one more.
+//! Tests of link reservations: during a replacement, and for an additional copy.
 
 use codeco_protocol::units::BitsPerSecond;
 use codeco_protocol::workload::ChannelSpec;
@@ -74,7 +74,7 @@ fn a_copy_about_to_be_replaced_takes_part_in_what_its_replica_is_granted_of_the_
     );
     assert_eq!(play.lead.overbooked_links(), Vec::<String>::new());
 
-    // The old copy goes, and with it what it would take.
+    // The old copy ends, which frees its reservation.
     play.hear(N2, ready);
     play.hear(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free: size(900) });
     assert_eq!(granted(&play.hear(HOME, more)), Some(BitsPerSecond(60)), "{new:?}");

@@ -1,4 +1,4 @@
-//! Copies of lower classes give way to a replica that fits nowhere.
+//! Tests of preemption: copies of lower classes make room for a replica that fits nowhere.
 
 use codeco_protocol::demands::Priority;
 use codeco_protocol::messages::{Demand, Leaving};
@@ -9,7 +9,7 @@ fn other() -> ReplicaId {
     ReplicaId { app: AppUid(2), ..replica() }
 }
 
-/// A home asks for room for a replica: whether there is any.
+/// A home requests a bid for a replica. Returns `true` if there is room.
 fn has_room(play: &mut Play, class: Priority, wanted: u64) -> bool {
     let M::Offer { context, .. } = play.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
     let mut context = AppContext { uid: AppUid(2), ..context };
@@ -20,7 +20,7 @@ fn has_room(play: &mut Play, class: Priority, wanted: u64) -> bool {
     any(&sent, |m| matches!(m, M::Bid { lines, .. } if lines[0].answer.is_ok()))
 }
 
-/// A node that is full with one copy, and somebody who has asked for its room for long.
+/// Sets up a node filled by one copy, and another replica that has long been requesting that room.
 fn full(class: Priority, wanted: u64) -> (Play, Token) {
     let mut play = Play::new();
     play.joins(N1, 100);
@@ -56,7 +56,7 @@ fn copy_of_a_lower_class_gives_way_once_its_home_says_so_and_lets_the_other_pass
 
     let sent = play.offered(1, 1, PartitionPolicy::Autonomous);
     assert!(any(&sent, |m| matches!(m, M::Close { token: t, .. } if *t == token)), "{sent:?}");
-    // It fits nowhere else here: its home may find another cluster for it at once.
+    // The victim fits nowhere else here, so its home may look for another cluster at once.
     let sent = play.closed(N1, token, ClosedReason::Stopped);
     assert!(any(&sent, |m| matches!(m, M::Declined { .. })), "{sent:?}");
     let finds_room = |play: &mut Play| {

@@ -1,4 +1,4 @@
-//! Copies that are to be replaced.
+//! Tests of the replacement of copies.
 
 use codeco_protocol::workload::ChannelSpec;
 
@@ -51,7 +51,7 @@ fn copies_that_are_up_to_date_hold_what_others_of_their_service_will_follow() {
         play.hear(node, M::Reserved { replica: replica.clone(), token });
         play.hear(node, M::Committed { replica, token });
     }
-    // The first one is to be changed as well, but not yet.
+    // The first copy will be updated too, but not yet.
     let later = offer(&play, &follower, 0, 2, Replace::Keep);
     play.hear(HOME, later);
     let first = offer(&play, &leader, 0, 1, Replace::Keep);

@@ -1,4 +1,4 @@
-//! Copies that were left behind, and come back.
+//! Tests of copies on lost nodes that come back.
 
 use codeco_protocol::token::Attempt;
 
@@ -9,7 +9,8 @@ fn copy(token: Token) -> Held {
 }
 
 impl Play {
-    /// A node asks for its lease with what it holds, and says more if it is asked to. Returns what it is to stop.
+    /// A node requests its lease with its copy, and sends a full report if asked. Returns the tokens it must
+    /// stop.
     fn comes_back(&mut self, node: NodeId, free: u64, held: Token) -> Vec<Token> {
         let mut sent = self.asks(node, free, vec![brief(held)]);
         if any(&sent, |m| matches!(m, M::Fence { .. })) {

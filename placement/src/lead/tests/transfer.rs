@@ -1,4 +1,4 @@
-//! Planned moves: to the node that was planned, or not at all.
+//! Tests of planned moves: a copy goes to the planned node or stays where it is.
 
 use codeco_protocol::token::Attempt;
 
@@ -111,7 +111,7 @@ fn plan_that_is_too_long_or_comes_to_no_lead_is_refused() {
     assert_eq!(play.lead.transfer(play.now, vec![transfer]), Err(TransferError::NoOffice));
 }
 
-/// The first node says that it is being drained, and still runs the copy.
+/// The first node reports that it is being drained and still runs the copy.
 fn drains(play: &mut Play, token: Token) -> Vec<(MemberId, M)> {
     play.nonce += 1;
     let facts = NodeFacts { cordoned: true, draining: true, ..facts(N1, 900) };

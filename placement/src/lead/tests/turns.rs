@@ -1,4 +1,4 @@
-//! Nobody waits for ever for somebody else.
+//! Tests of fairness: no replica waits forever for another.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn of(service: &str, index: u32) -> ReplicaId {
 }
 
 impl Play {
-    /// A copy that serves, and its node.
+    /// Places a replica and makes it ready. Returns its node and token.
     fn serves(&mut self, replica: &ReplicaId) -> (NodeId, Token) {
         let (node, token) = reserve(&self.wants(replica, 100)).expect("reserves");
         self.promises(node, replica, token);
@@ -30,7 +30,7 @@ fn replica_that_fits_nowhere_does_not_use_up_the_moves_of_the_others() {
     let mut play = Play::new();
     play.wants(&of("s", 0), 5_000);
     play.wants(&of("s", 1), 100);
-    // Without nodes they went back at once; here they did not.
+    // Without nodes the mandates were handed back at once. Drop those records to keep the mandates.
     play.journal.retain(|record| !matches!(record, LeadRecord::HandedBack { .. }));
     let mut next = Play::on(play.journal);
     next.lead.config.moves_per_second = 2;

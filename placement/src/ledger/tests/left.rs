@@ -1,4 +1,4 @@
-//! What a copy has left, until its lead has it.
+//! Tests that the ledger keeps a copy's checkpoint until the lead has acknowledged it.
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::workload::ContainerSpec;
@@ -63,7 +63,7 @@ fn ledger_reports_what_a_waiting_copy_was_told_as_no_longer_fresh_for_the_next_o
     node.reserve(0, token(1, 1), 100);
     node.now = node.now + Micros::from_millis(3_100);
     assert_eq!(starts(&node.commit(0, token(1, 1), heir)), 0, "it waits for a lease");
-    // A lead without records takes it over from this, and may hear nothing more of it.
+    // A lead without records adopts the copy from this report, and may never get another message about it.
     let told = node.order(ControlMessage::Fence { term: Term { number: 2, owner: LEAD } });
     let held = answers(&told).into_iter().find_map(|message| match message {
         ControlMessage::Report { held, .. } => held[0].spec.checkpoint(),

@@ -13,7 +13,7 @@ use crate::api::manifest::{
 use crate::api::quantity::Quantity;
 use crate::units::{BitsPerSecond, Bytes, Micros};
 
-/// Fields Kubernetes adds when it hands an object out; they say nothing about what is wanted.
+/// Metadata fields set by the Kubernetes API server. They are not part of the desired state.
 const METADATA_OF_SERVER: [&str; 10] = [
     "creationTimestamp",
     "deletionGracePeriodSeconds",
@@ -41,7 +41,7 @@ pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
         return empty;
     }
     let Some(fields) = node.object() else { return empty };
-    // Fields of another kind would all be unknown here: say the one thing that helps.
+    // For another kind every field would be unknown, so report only the wrong kind or version.
     let known_version = constant(&fields, "apiVersion", API_VERSION);
     if !constant(&fields, "kind", KIND) || !known_version {
         return empty;
@@ -104,7 +104,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
     spec
 }
 
-/// Text by the CRD, but a bare number says the same.
+/// The CRD specifies a string, but a bare number is accepted too.
 fn read_percent(node: &Node<'_>) -> Option<String> {
     let expected = "per cent as a whole number from 0 to 100";
     let text = node.text_or_number(expected)?;
@@ -128,7 +128,7 @@ fn read_services(fields: &Fields<'_>) -> Vec<ServiceSpec> {
 
 fn read_service(node: &Node<'_>, names: &mut Unique) -> ServiceSpec {
     let Some(fields) = node.object() else { return ServiceSpec::default() };
-    // An earlier version of the CRD had the last two; nothing reads them any more.
+    // Fields of an earlier CRD version; accepted and ignored.
     let earlier = ["nwbandwidth", "nwlatency"];
     fields.only(&["serviceName", "podspec", "serviceChannels"], &earlier, &[REPLICAS_PLACE]);
     let service_name = fields.require("serviceName", "the name of the service").and_then(|n| n.name());
@@ -148,7 +148,7 @@ fn read_service(node: &Node<'_>, names: &mut Unique) -> ServiceSpec {
 
 fn read_channel(node: &Node<'_>, names: &mut Unique) -> Channel {
     let Some(fields) = node.object() else { return Channel::default() };
-    // The samples of the published operator write it with one n, and without a meaning.
+    // The published operator's samples contain this misspelling, which has no effect there.
     let slip = ["chanelName"];
     fields.only(&["channelName", "serviceClass", "otherService", "advancedChannelSettings"], &slip, &[]);
     let channel_name = fields.filled("channelName").or_else(|| fields.filled("chanelName"));
@@ -166,7 +166,7 @@ fn read_channel(node: &Node<'_>, names: &mut Unique) -> Channel {
     }
 }
 
-/// Wider than a service's name: channels are called `cam_to_AI.1` in the wild.
+/// More permissive than service names: existing manifests have channel names like `cam_to_AI.1`.
 fn read_channel_name(node: &Node<'_>) -> Option<String> {
     let text = node.text()?;
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
@@ -180,7 +180,7 @@ fn read_channel_name(node: &Node<'_>) -> Option<String> {
 fn read_other(fields: &Fields<'_>) -> OtherService {
     fields.only(&["appName", "serviceName", "port"], &[], &[]);
     let name = fields.require("serviceName", "the name of the receiving service").and_then(|n| n.name());
-    // Zero is how Go programs write that there is none.
+    // Go programs write zero for an unset port.
     let port =
         fields.get("port").and_then(|node| node.integer(0, u64::from(u16::MAX))).filter(|port| *port > 0);
     OtherService {
@@ -209,7 +209,7 @@ fn read_settings(fields: &Fields<'_>) -> ChannelSettings {
     settings
 }
 
-/// Whether a receiver may be in another object: several may have the same `appName`, and share it.
+/// Returns `true` if the receiver may be in another object: several objects can share one `appName`.
 fn is_of_group(spec: &AppSpec, metadata_name: &str, other: &OtherService) -> bool {
     other.app_name.as_deref().is_some_and(|app| app != metadata_name && Some(app) == spec.app_name.as_deref())
 }

@@ -1,4 +1,4 @@
-//! The fields of an object being read.
+//! Typed access to the fields of an object during validation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,8 @@ impl<'a> Fields<'a> {
         Self { object, node }
     }
 
-    /// Notes every field that is not in `known`. `elsewhere` says where a field of that name does belong.
+    /// Reports every field that is not in `known`. `elsewhere` maps misplaced field names to a hint about
+    /// their right place.
     pub(crate) fn only(&self, known: &[&str], ignored: &[&str], elsewhere: &[(&str, &str)]) {
         for (key, value) in self.object {
             if self.node.report.is_full() {
@@ -47,12 +48,12 @@ impl<'a> Fields<'a> {
         (!value.is_null()).then(|| self.node.child(Segment::Key(key.to_owned()), value))
     }
 
-    /// Like [`Fields::get`], and an empty text counts as unset: manifests in the wild carry them for classes.
+    /// Like [`Fields::get`], but an empty string counts as unset: existing manifests use it for classes.
     pub(crate) fn filled(&self, key: &str) -> Option<Node<'a>> {
         self.get(key).filter(|node| node.value.as_str() != Some(""))
     }
 
-    /// The field, or a problem that it is missing.
+    /// Returns the field, or reports it as missing.
     pub(crate) fn require(&self, key: &str, expected: &str) -> Option<Node<'a>> {
         let node = self.get(key);
         if node.is_none() {
@@ -78,14 +79,14 @@ impl<'a> Fields<'a> {
         self.object.iter().map(|(key, value)| (key, self.node.child(Segment::Key(key.clone()), value)))
     }
 
-    /// An object of texts (labels, selectors).
+    /// Reads a map of strings (labels, selectors).
     pub(crate) fn texts(&self, key: &str) -> Option<BTreeMap<String, String>> {
         let fields = self.get(key)?.object()?;
         Some(fields.each().filter_map(|(key, node)| Some((key.clone(), node.text()?))).collect())
     }
 }
 
-/// Notes names that occur twice.
+/// Reports duplicate names.
 #[derive(Default)]
 pub(crate) struct Unique(BTreeSet<String>);
 

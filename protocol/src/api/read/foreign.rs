@@ -1,4 +1,5 @@
-//! Documents written for other tools: one problem each, which says how to go on.
+//! Recognises documents written for other tools and reports one problem for each, with advice on converting
+//! it.
 
 use serde_json::Value;
 
@@ -7,7 +8,7 @@ use crate::api::manifest::KIND;
 
 const GUIDE: &str = "docs/manifests.md shows how";
 
-/// Notes a document of another tool; `false` if it is none that is known.
+/// Reports a document written for another tool. Returns `false` if the format is not recognised.
 pub(super) fn note(node: &Node<'_>) -> bool {
     let Some((found, way_on)) = recognise(node.value) else { return false };
     let path = if node.value["kind"].is_string() { node.path.key("kind") } else { node.path.clone() };

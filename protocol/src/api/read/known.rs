@@ -1,7 +1,7 @@
-//! The fields of Kubernetes' pod spec (core/v1, as of 1.37), and slips of them.
+//! The fields of Kubernetes' pod spec (core/v1, as of 1.37), and detection of misspellings.
 //!
-//! A pod spec may carry fields newer than this program, so an unknown one is no error. One that is nearly a known one is: it
-//! would be lost in silence.
+//! A pod spec may contain fields newer than this program, so an unknown field is not an error. A near miss of
+//! a known field is an error, because it would be ignored silently.
 
 use serde_json::Value;
 
@@ -83,7 +83,7 @@ pub(crate) const CONTAINER: &[&str] = &[
 pub(super) const VARIABLE: &[&str] = &["name", "value", "valueFrom"];
 pub(super) const PORT: &[&str] = &["containerPort", "hostIP", "hostPort", "name", "protocol"];
 pub(super) const RESOURCES: &[&str] = &["claims", "limits", "requests"];
-/// Of a security context, those that choose the user.
+/// Security context fields that select the user.
 pub(super) const USER: &[&str] = &["runAsGroup", "runAsNonRoot", "runAsUser"];
 
 const BOOLEANS: [&str; 18] = [
@@ -107,11 +107,11 @@ const BOOLEANS: [&str; 18] = [
     "tty",
 ];
 const FILE_MODES: [&str; 2] = ["defaultMode", "mode"];
-/// Objects whose keys users choose.
+/// Maps with user-defined keys.
 const FREE_FORM: [&str; 6] =
     ["annotations", "labels", "matchLabels", "nodeSelector", "options", "volumeAttributes"];
 
-/// Notes fields that are nearly one of `known`.
+/// Reports fields that look like misspellings of a field in `known`.
 pub(super) fn slips(fields: &Fields<'_>, known: &[&str]) {
     for (key, node) in fields.each().filter(|(key, _)| !known.contains(&key.as_str())) {
         if node.report.is_full() {
@@ -126,8 +126,9 @@ pub(super) fn slips(fields: &Fields<'_>, known: &[&str]) {
     }
 }
 
-/// Reads `yes` and `0644` in the fields that take a boolean or a file mode as kubectl does, by YAML 1.1
-/// (yaml.org/type/bool.html, int.html). Our parser follows 1.2, where they are texts, which an API server refuses there.
+/// Converts `yes` and `0644` in boolean and file mode fields as kubectl does, following YAML 1.1
+/// (yaml.org/type/bool.html, int.html). Our YAML 1.2 parser reads them as strings, which an API server would
+/// reject.
 pub(super) fn as_kubectl_reads(value: &mut Value) {
     match value {
         Value::Array(list) => list.iter_mut().for_each(as_kubectl_reads),

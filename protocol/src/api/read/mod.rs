@@ -1,5 +1,5 @@
-//! Reading a manifest from a JSON tree. A reader never stops at the first problem: it notes it with its path and
-//! goes on, so that one run tells everything. What it returns counts only if nothing was noted.
+//! Reads a manifest from a JSON tree. Readers record each problem with its path and continue, so one run
+//! reports all problems. Their results are valid only if no problem was recorded.
 
 pub(super) mod app;
 mod fields;
@@ -23,15 +23,16 @@ use super::quantity::Quantity;
 use super::suggest::nearest;
 use crate::ids::NAME_LEN_MAX;
 
-/// Most problems noted of one document; further ones are counted by nobody.
+/// Maximum number of problems recorded per document; the rest are dropped.
 pub(super) const PROBLEMS_MAX: usize = 64;
-/// Longest part of a found text repeated in a message.
+/// Maximum length of a value quoted in a message.
 const FOUND_LEN_MAX: usize = 80;
 
-/// The hint for a number where a text belongs. Only the file has the value as it was typed: `1.10` is not `1.1`.
+/// Hint for a number where a string is expected. Only the source text has the value as typed: `1.10` is not
+/// `1.1`.
 pub(super) const QUOTE_IT: &str = "write it in quotes";
 
-/// One thing wrong, before its file and line are known.
+/// A validation error that has no file name or line number yet.
 #[derive(Debug, Clone)]
 pub(super) struct Problem {
     pub(super) path: Path,
@@ -59,7 +60,7 @@ impl Report {
         }
     }
 
-    /// Whether further problems are dropped: then it is not worth finding good words for them.
+    /// Returns `true` if further problems are dropped, so callers can skip building their messages.
     pub(super) fn is_full(&self) -> bool {
         self.0.borrow().len() >= PROBLEMS_MAX
     }
@@ -69,7 +70,7 @@ impl Report {
     }
 }
 
-/// Text as it appears in messages: quoted, cut.
+/// Quotes and truncates a string for use in a message.
 pub(super) fn quoted(text: &str) -> String {
     if text.chars().count() > FOUND_LEN_MAX {
         format!("{:?}…", text.chars().take(FOUND_LEN_MAX).collect::<String>())
@@ -90,7 +91,7 @@ pub(super) fn describe(value: &Value) -> String {
     }
 }
 
-/// A place in the tree.
+/// A value in the tree, with its path.
 #[derive(Clone)]
 pub(super) struct Node<'a> {
     pub(super) value: &'a Value,
@@ -107,7 +108,7 @@ impl<'a> Node<'a> {
         Self { value, path: self.path.join(segment), report: self.report }
     }
 
-    /// Notes that something else was expected here.
+    /// Reports that this value differs from the expected one.
     pub(super) fn expected(&self, expected: impl Into<String>) {
         self.report.add(&self.path, describe(self.value), expected, None);
     }
@@ -116,7 +117,7 @@ impl<'a> Node<'a> {
         self.report.add(&self.path, describe(self.value), expected, Some(hint.into()));
     }
 
-    /// The fields of an object, or a problem.
+    /// Returns the fields of an object, or reports a problem.
     pub(super) fn object(&self) -> Option<Fields<'a>> {
         let object = self.value.as_object();
         if object.is_none() {
@@ -125,7 +126,8 @@ impl<'a> Node<'a> {
         object.map(|object| Fields::new(object, self.clone()))
     }
 
-    /// The elements of a list, or a problem. More than `most` is a problem, and only those are read.
+    /// Returns the elements of a list, or reports a problem. Elements beyond `most` are reported and not
+    /// read.
     pub(super) fn list(&self, most: usize) -> Vec<Node<'a>> {
         let Some(list) = self.value.as_array() else {
             self.expected("a list");
@@ -137,7 +139,7 @@ impl<'a> Node<'a> {
         list.iter().take(most).enumerate().map(|(i, v)| self.child(Segment::Index(i), v)).collect()
     }
 
-    /// A text. A number where a text belongs is a problem, as in Kubernetes.
+    /// Reads a string. As in Kubernetes, a number is not accepted.
     pub(super) fn text(&self) -> Option<String> {
         match self.value {
             Value::String(text) if text.contains('\0') => {
@@ -156,7 +158,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// A text, or a number taken as one: quantities may be written either way.
+    /// Reads a string or a number as a string: quantities may be written either way.
     pub(super) fn text_or_number(&self, expected: &str) -> Option<String> {
         match self.value {
             Value::String(text) => Some(text.clone()),
@@ -168,7 +170,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// A quantity; returns the text once it has proved readable.
+    /// Validates a quantity and returns it as written.
     pub(super) fn quantity<Q: Quantity>(&self) -> Option<String> {
         let text = self.text_or_number(Q::EXPECTED)?;
         match Q::parse_quantity(&text) {
@@ -206,12 +208,12 @@ impl<'a> Node<'a> {
         number
     }
 
-    /// One of a closed set of words.
+    /// Reads a value of the enumeration `C`.
     pub(super) fn choice<C: Choice>(&self) -> Option<C> {
         self.word(C::WORDS).and_then(C::from_word)
     }
 
-    /// One of `words`.
+    /// Reads a string that must be one of `words`.
     pub(super) fn word(&self, words: &[&'static str]) -> Option<&'static str> {
         let word = words.iter().copied().find(|word| self.value == word);
         if word.is_none() {
@@ -222,7 +224,7 @@ impl<'a> Node<'a> {
         word
     }
 
-    /// The documents of a list as kubectl prints it, or this one.
+    /// Returns the items of a kubectl-style `List`, or else this document itself.
     pub(super) fn documents(&self, most: usize) -> Vec<Self> {
         if !is_list(self.value) {
             return vec![self.clone()];
@@ -232,12 +234,12 @@ impl<'a> Node<'a> {
     }
 }
 
-/// Whether a document holds others.
+/// Returns `true` if the document is a list of documents.
 pub(super) fn is_list(document: &Value) -> bool {
     matches!(document["kind"].as_str(), Some("List" | "CodecoAppList"))
 }
 
-/// A name near `text` that would be right, for the hint.
+/// Returns a valid name similar to `text`, for the hint.
 fn nearest_name(text: &str) -> Option<String> {
     let folded: String = text
         .to_lowercase()
@@ -249,7 +251,7 @@ fn nearest_name(text: &str) -> Option<String> {
     (!trimmed.is_empty()).then(|| trimmed.to_owned())
 }
 
-/// Reads through serde what a manifest reader reads, with every problem in the error text.
+/// Runs a manifest reader from a serde deserializer. The error text lists every problem.
 pub(super) fn from_serde<'de, D: Deserializer<'de>, T>(
     deserializer: D,
     read: fn(&Node<'_>) -> T,

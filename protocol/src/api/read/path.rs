@@ -1,21 +1,21 @@
-//! Where in a document something stands.
+//! Paths of values within a document.
 
 use std::fmt;
 use std::rc::Rc;
 
-/// Longest key repeated in a path.
+/// Maximum length of a key in a displayed path.
 const KEY_LEN_MAX: usize = 80;
 
-/// One step.
+/// One step of a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Segment {
-    /// Into an object.
+    /// A key of an object.
     Key(String),
-    /// Into a list.
+    /// An index into a list.
     Index(usize),
 }
 
-/// A path from the root. Cheap to copy: paths share their beginnings.
+/// A path from the root. Cheap to clone: paths share their prefixes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Path(Option<Rc<(Path, Segment)>>);
 
@@ -36,7 +36,7 @@ impl Path {
         self.join(Segment::Index(index))
     }
 
-    /// From the root to the end.
+    /// Returns the segments, root first.
     pub(crate) fn segments(&self) -> Vec<Segment> {
         let mut segments = Vec::new();
         let mut here = self;

@@ -150,7 +150,7 @@ fn read_budget(node: &Node<'_>) -> Option<DisruptionBudget> {
     Some(DisruptionBudget { max_unavailable: most.and_then(|n| u32::try_from(n).ok()) })
 }
 
-/// Zero would let a second copy start, or a home be replaced, at the first missed word.
+/// Rejects zero, which would start a second copy or replace a home after one missed message.
 fn read_lost_after(node: &Node<'_>) -> Option<String> {
     let text = node.quantity::<Micros>()?;
     let positive = Micros::parse_quantity(&text).is_ok_and(|span| span > Micros::ZERO);
@@ -160,7 +160,7 @@ fn read_lost_after(node: &Node<'_>) -> Option<String> {
     positive.then_some(text)
 }
 
-/// Rules for services that do not exist, and too many replicas in all.
+/// Reports rules for unknown services, too many replicas in total, and conflicting rules.
 pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
     let Some(placement) = &spec.placement else { return };
     let path = fields.node.path.key("placement");
@@ -199,7 +199,7 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
     }
 }
 
-/// Rules that do not go together with a schedule, or with one replica for each place.
+/// Reports rules that conflict with `schedule` or `each`.
 fn check_kind(report: &Report, path: &Path, service: &ServiceSpec, rules: &PlacementRules) {
     let name = &service.service_name;
     if rules.schedule.is_some() && matches!(service.pod_spec.restart_policy, None | Some(Restart::Always)) {

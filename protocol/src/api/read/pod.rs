@@ -43,7 +43,7 @@ pub(crate) fn read_pod(node: &Node<'_>) -> PodSpec {
         restart_policy: fields.choice("restartPolicy"),
         node_selector: read_selector(&fields, "nodeSelector").unwrap_or_default(),
         termination_grace_period_seconds: grace,
-        // An object, or it could not be told whether it holds state.
+        // Each volume must be an object, or `has_state` could not classify it.
         volumes: volumes.iter().filter(|n| n.object().is_some()).map(|n| n.value.clone()).collect(),
         scheduler_name: fields.filled("schedulerName").and_then(|n| n.text()),
         other: fields.rest(&POD),
@@ -99,7 +99,7 @@ fn read_container(node: &Node<'_>, names: &mut Unique) -> Container {
     }
 }
 
-/// A reference of an image has only these characters (github.com/distribution/reference, «Grammar»).
+/// Checks the characters of an image reference (github.com/distribution/reference, «Grammar»).
 fn read_image(node: &Node<'_>) -> Option<String> {
     let image = node.text()?;
     let Some(odd) = image.chars().find(|c| !c.is_ascii_alphanumeric() && !"._-/:@+[]".contains(*c)) else {
@@ -114,7 +114,7 @@ fn read_image(node: &Node<'_>) -> Option<String> {
     None
 }
 
-/// A slip here would have the container run as root.
+/// Validates the user fields, where a typo would make the container run as root.
 fn check_user(fields: &Fields<'_>) {
     let Some(context) = fields.get("securityContext").and_then(|node| node.object()) else { return };
     slips(&context, known::USER);
@@ -204,7 +204,7 @@ fn above(name: &str, request: &str, limit: &str) -> bool {
     if name == "cpu" { pair::<MilliCpu>(request, limit) } else { pair::<Bytes>(request, limit) }
 }
 
-/// Resources without a vendor's prefix that Kubernetes knows beside cpu and memory.
+/// Returns `true` for Kubernetes' built-in resources other than `cpu` and `memory`.
 fn is_known_storage(name: &str) -> bool {
     matches!(name, "ephemeral-storage" | "storage") || name.starts_with("hugepages-")
 }

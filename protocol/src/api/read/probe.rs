@@ -22,7 +22,7 @@ const NUMBER_MAX: u64 = i32::MAX as u64;
 pub(crate) fn read_probe(container: &Fields<'_>, kind: ProbeKind) -> Option<Probe> {
     let fields = container.get(kind.field())?.object()?;
     slips(&fields, &[CHECKS.as_slice(), NUMBERS.as_slice()].concat());
-    // Zero is how Go programs write that a number is unset.
+    // Go programs write zero for an unset number.
     let [delay, period, timeout, successes, failures, grace] =
         NUMBERS.map(|key| fields.get(key).and_then(|node| node.integer(0, NUMBER_MAX)).filter(|n| *n > 0));
     let named: Vec<&str> = CHECKS.into_iter().filter(|key| fields.get(key).is_some()).collect();

@@ -1,4 +1,4 @@
-//! Applications and their replicas.
+//! API views of applications and their replicas.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::ids::{AppName, AppUid, ClusterName, DecisionId, Namespace, NodeName, 
 use crate::resources::Resources;
 use crate::units::{BitsPerSecond, MicroJoules, Micros, WallTime};
 
-/// How an application stands.
+/// Phase of an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum AppPhase {
     /// Nothing decided yet.
@@ -20,20 +20,20 @@ pub enum AppPhase {
     Placing,
     /// Every replica runs.
     Running,
-    /// Some replica does not run and should.
+    /// A replica that should be running is not.
     Degraded,
-    /// Being deleted: the record stays until every replica is given back.
+    /// Being deleted. The record remains until every replica has been released.
     Deleting,
 }
 
-/// Whether a condition holds.
+/// Status of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ConditionStatus {
-    /// It does.
+    /// The condition holds.
     True,
-    /// It does not.
+    /// The condition does not hold.
     False,
-    /// Nobody knows.
+    /// The status is not known.
     Unknown,
 }
 
@@ -44,13 +44,13 @@ pub struct Condition {
     /// Kind of condition, such as `Ready`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Whether it holds.
+    /// Status of the condition.
     pub status: ConditionStatus,
-    /// One word why.
+    /// Machine-readable reason, in one word.
     pub reason: String,
-    /// One sentence why.
+    /// Human-readable explanation.
     pub message: String,
-    /// When the status last changed.
+    /// Time of the last status change.
     pub last_transition_time: WallTime,
 }
 
@@ -64,30 +64,31 @@ pub struct AppView {
     /// Name.
     #[schemars(with = "String")]
     pub name: AppName,
-    /// This life of it.
+    /// Unique id; changes if the application is deleted and created again.
     #[schemars(with = "String")]
     pub uid: AppUid,
-    /// Number of the newest specification.
+    /// Generation of the latest specification.
     pub generation: u64,
-    /// Number of the specification that was acted on.
+    /// Generation that has been acted on.
     pub observed_generation: u64,
-    /// How it stands.
+    /// Current phase.
     pub phase: AppPhase,
-    /// What placement weighs most.
+    /// Main optimisation goal of placement.
     pub profile: Profile,
     /// Replicas wanted.
     pub replicas_wanted: u32,
     /// Replicas ready.
     pub replicas_ready: u32,
-    /// Replicas that have done their work, or wait for their next time. They count as running in `phase`.
+    /// Replicas that have completed or are waiting for their next scheduled run. They count as running in
+    /// `phase`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub replicas_finished: u32,
     /// Clusters that hold a mandate.
     #[schemars(with = "Vec<String>")]
     pub clusters: Vec<ClusterName>,
-    /// When it was first applied.
+    /// Time at which the application was first applied.
     pub created_at: WallTime,
-    /// The member that speaks for it, where that is not the one that was asked.
+    /// The application's home, if it is not the member that served the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
     /// Members that hold the specification on disk.
@@ -101,10 +102,10 @@ pub struct AppView {
     /// Channels.
     #[serde(default)]
     pub channels: Vec<ChannelView>,
-    /// Intents as they hold, defaults filled in.
+    /// Effective intents, with defaults filled in.
     #[serde(default)]
     pub intents: Vec<IntentView>,
-    /// What it has used.
+    /// Energy used.
     #[serde(default)]
     pub energy: EnergyView,
 }
@@ -114,30 +115,31 @@ fn is_zero(count: &u32) -> bool {
     *count == 0
 }
 
-/// What an application has used since it was first applied, on all nodes it has run on.
+/// Energy used by an application since it was first applied, on all nodes it has run on.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EnergyView {
-    /// Energy by where the figure is from. Empty: nobody knows, which is not zero.
+    /// Energy per measurement source. Empty means unknown, not zero.
     #[serde(default)]
     pub used: Vec<UsedEnergy>,
-    /// Nodes that run some of it and do not know what it uses: what is known is not all.
+    /// Nodes that run the application but cannot measure its energy. If there are any, the total is a lower
+    /// bound.
     #[serde(default)]
     pub unknown_on: Vec<String>,
 }
 
-/// Energy from one kind of source.
+/// Energy according to one measurement source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct UsedEnergy {
-    /// Where the figure is from.
+    /// Source of the measurement.
     pub source: EnergySource,
-    /// How much, in microjoules.
+    /// Energy in microjoules.
     pub microjoules: MicroJoules,
 }
 
 impl fmt::Display for EnergyView {
-    /// `12.3 kJ`; `at least 12.3 kJ` where some node does not know; `unknown`.
+    /// Formats as `12.3 kJ`, as `at least 12.3 kJ` if some node has no measurement, or as `unknown`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.used.is_empty() {
             return f.write_str("unknown");
@@ -147,15 +149,15 @@ impl fmt::Display for EnergyView {
     }
 }
 
-/// One intent of an application as it holds.
+/// One effective intent of an application.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct IntentView {
-    /// The field of the manifest, from `spec`; rules of one service carry its name.
+    /// Manifest field, relative to `spec`. Per-service rules include the service name.
     pub field: String,
-    /// Its value; the default where none is set.
+    /// Value of the field, or its default.
     pub value: String,
-    /// What it does.
+    /// Effect of the value.
     pub effect: String,
 }
 
@@ -170,9 +172,9 @@ pub struct ServiceView {
     pub replicas_wanted: u32,
     /// Replicas ready.
     pub replicas_ready: u32,
-    /// Requests of one replica: processor in thousandths of a core, memory in bytes.
+    /// Requests of one replica: CPU in millicores, memory in bytes.
     pub resources: Resources,
-    /// What a copy may do while cut off.
+    /// Behaviour of a copy while its node is cut off.
     pub partition_policy: Partition,
 }
 
@@ -192,22 +194,22 @@ pub struct ChannelView {
     /// Receiving service.
     #[schemars(with = "String")]
     pub to: ServiceName,
-    /// Whether bandwidth is reserved.
+    /// True if bandwidth is reserved.
     pub assured: bool,
-    /// Least bandwidth in bit/s.
+    /// Minimum bandwidth in bit/s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<BitsPerSecond>,
-    /// Longest one-way delay in microseconds.
+    /// Maximum one-way delay in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay_max: Option<Micros>,
 }
 
-/// How a replica stands.
+/// Phase of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ReplicaPhase {
     /// No node is chosen.
     Pending,
-    /// A node was asked to set resources aside.
+    /// A node was asked to reserve resources.
     Reserving,
     /// Its processes are being started.
     Starting,
@@ -215,17 +217,17 @@ pub enum ReplicaPhase {
     Running,
     /// Its processes were asked to stop.
     Stopping,
-    /// It ended and is not started again.
+    /// It exited and will not be restarted.
     Finished,
-    /// It ended badly and is not started again for now.
+    /// It failed and will not be restarted for now.
     Failed,
-    /// Its node is given up.
+    /// Its node is considered lost.
     Lost,
-    /// Nobody has told for too long.
+    /// There is no recent report of it.
     Unknown,
 }
 
-/// One copy of a service.
+/// One replica of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ReplicaView {
@@ -238,41 +240,41 @@ pub struct ReplicaView {
     /// Service.
     #[schemars(with = "String")]
     pub service: ServiceName,
-    /// Number of the copy, from 0.
+    /// Replica index, from 0.
     pub index: u32,
     /// Cluster that holds the mandate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub cluster: Option<ClusterName>,
-    /// Node that runs it or is asked to.
+    /// Node that runs the replica or has been asked to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub node: Option<NodeName>,
-    /// How it stands.
+    /// Current phase.
     pub phase: ReplicaPhase,
-    /// Whether it does its work.
+    /// True if the replica is ready.
     pub ready: bool,
     /// Fencing token, `epoch.mandate.term.attempt`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The decision that put it there.
+    /// Id of the decision that placed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub decision: Option<DecisionId>,
-    /// Since when it is in this phase.
+    /// Time at which it entered this phase.
     pub since: WallTime,
-    /// How often its processes were started again.
+    /// Number of restarts of its processes.
     pub restarts: u32,
-    /// What there is to say.
+    /// Details about the phase.
     #[serde(default)]
     pub message: String,
-    /// Process id of its first process, where it is one.
+    /// Id of its first process, if it runs as a process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pid: Option<u32>,
     /// Number of the mandate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mandate: Option<u64>,
-    /// Whether this view is older than the limit for heartbeats: then it tells the past.
+    /// True if this view is older than the heartbeat limit and may be out of date.
     pub stale: bool,
     /// Age of this view.
     pub age_ms: u64,

@@ -1,4 +1,4 @@
-//! Certificates of members, and the authority above them.
+//! API views of member certificates and the certificate authority.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 use crate::ids::MemberId;
 use crate::units::WallTime;
 
-/// How a certificate stands.
+/// State of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum CertState {
-    /// It is good.
+    /// Valid.
     Valid,
-    /// It is good, and due for renewal.
+    /// Valid, and due for renewal.
     Due,
-    /// Its end has passed: its member may only get a fresh one.
+    /// Expired. The member can only use it to renew.
     Expired,
     /// It was revoked.
     Revoked,
-    /// Its member was certified by this hub, and has told nothing since.
+    /// Issued by this hub, but the member has not reported since.
     Unknown,
 }
 
@@ -25,7 +25,7 @@ pub enum CertState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CertView {
-    /// The member, as people call it: `CLUSTER/NODE`, or the name of a hub.
+    /// Display name of the member: `CLUSTER/NODE`, or the name of a hub.
     pub member: String,
     /// Identity of the member.
     #[schemars(with = "String")]
@@ -33,57 +33,59 @@ pub struct CertView {
     /// Serial number, 32 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serial: Option<String>,
-    /// Who signed it: `authority`, or the member that certifies the nodes of its cluster.
+    /// Signer: `authority`, or the member that issues certificates for its cluster.
     pub issuer: String,
-    /// Hash of the key of the authority above it.
+    /// Hash of the root authority's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<String>,
-    /// When it ends.
+    /// Expiry time.
     pub not_after: WallTime,
-    /// How it stands.
+    /// Current state.
     pub state: CertState,
-    /// How often the member has got a fresh one since its process started.
+    /// Number of renewals since the member's process started.
     pub renewals: u32,
-    /// When, the last time.
+    /// Time of the last renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed: Option<WallTime>,
-    /// Until when the member may certify the nodes of its cluster, if it may.
+    /// End of the member's right to issue certificates for its cluster, if it has that right.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issues_until: Option<WallTime>,
-    /// Whether the member's wall clock is known to be wrong.
+    /// True if the member's wall clock is known to be wrong.
     pub clock_unknown: bool,
-    /// Version of the list of authorities and revocations the member goes by.
+    /// Version of the trust list (authorities and revocations) that the member uses.
     pub trust: u64,
 }
 
-/// What a revocation did.
+/// Result of a revocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RevokedView {
-    /// What is revoked, in words.
+    /// Description of the revoked member or certificate.
     pub what: String,
-    /// Whether it was revoked before.
+    /// True if it was already revoked.
     pub before: bool,
-    /// Version of the list that says so; every member goes by it once `codeco get certs` shows this version.
+    /// Version of the trust list that contains the revocation. It is in effect on every member for which
+    /// `codeco get certs` shows this version.
     pub trust: u64,
 }
 
-/// The authority, and how far a hand-over to another one has come.
+/// The certificate authority, and the progress of a hand-over to its successor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CaView {
-    /// Hash of the key of the authority that issues.
+    /// Hash of the issuing authority's key.
     pub authority: String,
     /// Hashes of the keys of all authorities trusted.
     pub trusted: Vec<String>,
-    /// Their certificates, PEM.
+    /// Certificates of the trusted authorities, in PEM.
     pub certificates: String,
-    /// `none`, `madeKnown` (the successor is made known) or `reissuing` (all get new certificates).
+    /// Hand-over stage: `none`, `madeKnown` (the successor is being announced) or `reissuing` (all members
+    /// get new certificates).
     pub handover: String,
     /// Members that the next step waits for.
     pub awaited: Vec<String>,
     /// Version of the list of authorities and revocations.
     pub trust: u64,
-    /// Number of revocations in it.
+    /// Number of revocations in the list.
     pub revocations: u32,
 }

@@ -1,4 +1,5 @@
-//! Why a replica is where it is: inputs with their age, filters, and a score per candidate whose parts add up.
+//! API view of a placement decision: inputs with their age, filters, and each candidate's score with its
+//! parts.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,39 +8,39 @@ use crate::api::Profile;
 use crate::ids::{AppName, DecisionId, Namespace, ServiceName};
 use crate::units::WallTime;
 
-/// Largest error of a sum, relative to the largest amount in it.
+/// Rounding tolerance of a sum, relative to its largest term.
 const SUM_ERROR_MAX: f64 = 1e-9;
-/// The age of an input nobody has told the age of.
+/// Placeholder for an unknown input age.
 pub const AGE_UNKNOWN: u64 = u64::MAX;
 
-/// Who decided.
+/// Level at which a decision was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum DecisionLevel {
-    /// The home: which cluster.
+    /// The home chose a cluster.
     Cluster,
-    /// The lead: which node.
+    /// The lead chose a node.
     Node,
 }
 
-/// How old an input was when it was used.
+/// Age of an input at the time of the decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct InputAge {
-    /// Whose view.
+    /// Name of the input's source.
     pub name: String,
-    /// Age; [`AGE_UNKNOWN`] if nobody knows.
+    /// Age in milliseconds; [`AGE_UNKNOWN`] if not known.
     pub age_ms: u64,
 }
 
-/// Candidates one filter took out.
+/// Candidates rejected by one filter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FilterCount {
-    /// Why.
+    /// Filter reason.
     pub reason: String,
-    /// How many.
+    /// Number of rejected candidates.
     pub count: u32,
-    /// Some of them by name.
+    /// Names of some of the rejected candidates.
     #[serde(default)]
     pub candidates: Vec<String>,
 }
@@ -48,19 +49,19 @@ pub struct FilterCount {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScorePart {
-    /// What is weighed.
+    /// Name of the criterion.
     pub name: String,
-    /// What was measured.
+    /// Measured value.
     pub raw: f64,
-    /// Unit of that.
+    /// Unit of `raw`.
     pub unit: String,
-    /// Without unit, comparable between parts.
+    /// Dimensionless value, comparable between parts.
     pub normalized: f64,
     /// Weight under the profile.
     pub weight: f64,
-    /// `normalized` times `weight`: what the total is made of.
+    /// Contribution to the total: `normalized` times `weight`.
     pub contribution: f64,
-    /// What there is to say.
+    /// Additional detail.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
 }
@@ -74,14 +75,14 @@ impl ScorePart {
     }
 }
 
-/// What a candidate answered.
+/// A candidate's answer to a request for a bid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum BidAnswer {
-    /// It can.
+    /// The candidate can run the replica.
     Yes,
-    /// It cannot.
+    /// The candidate cannot run the replica.
     No,
-    /// It did not answer in time.
+    /// The candidate did not answer in time.
     Silent,
 }
 
@@ -89,29 +90,29 @@ pub enum BidAnswer {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Bid {
-    /// What it answered.
+    /// The candidate's answer.
     pub answer: BidAnswer,
-    /// Age of its own view when it answered.
+    /// Age of the candidate's own view when it answered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
-    /// Its own score.
+    /// The score that the candidate computed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total: Option<f64>,
 }
 
-/// A place that was looked at.
+/// A cluster or node that was considered.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Candidate {
     /// Cluster or node.
     pub name: String,
-    /// Score: the sum of the contributions. `None` where a filter came first.
+    /// Score: the sum of the contributions. Absent if a filter rejected the candidate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total: Option<f64>,
     /// Parts of the score.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<ScorePart>,
-    /// Filter that took it out.
+    /// Filter that rejected the candidate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filtered_by: Option<String>,
     /// Its bid, if one was asked for.
@@ -123,12 +124,12 @@ pub struct Candidate {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DecisionView {
-    /// Id, also of its trace.
+    /// Id of the decision and of its trace.
     #[schemars(with = "String")]
     pub id: DecisionId,
-    /// When.
+    /// Time of the decision.
     pub at: WallTime,
-    /// Who decided.
+    /// Level of the decision: cluster or node.
     pub level: DecisionLevel,
     /// Application.
     #[schemars(with = "String")]
@@ -139,38 +140,38 @@ pub struct DecisionView {
     /// Service.
     #[schemars(with = "String")]
     pub service: ServiceName,
-    /// Number of the copy.
+    /// Replica index.
     pub index: u32,
-    /// What was done, such as `Offer`, `Reserve`, `Wait`.
+    /// Action taken, such as `Offer`, `Reserve` or `Wait`.
     pub action: String,
-    /// Winner.
+    /// Chosen candidate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chosen: Option<String>,
-    /// Second.
+    /// Second-best candidate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runner_up: Option<String>,
     /// Policy and its version.
     pub policy: String,
-    /// What was weighed most.
+    /// Main optimisation goal.
     pub profile: Profile,
-    /// One sentence why.
+    /// Human-readable explanation.
     pub reason: String,
-    /// Token of the order.
+    /// Fencing token of the resulting order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// Model that gave advice or was judged, its version, and how far it was trusted; none where learning is off.
+    /// Model that gave advice or was evaluated, with its version and trust level. Absent if learning is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
     /// Views used.
     #[serde(default)]
     pub inputs: Vec<InputAge>,
-    /// What the application's intents did to it.
+    /// Effects of the application's intents on the decision.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub intents: Vec<String>,
-    /// Filters that took somebody out.
+    /// Filters that rejected at least one candidate.
     #[serde(default)]
     pub filters: Vec<FilterCount>,
-    /// Everybody that was looked at.
+    /// All candidates considered.
     #[serde(default)]
     pub candidates: Vec<Candidate>,
 }
@@ -179,7 +180,7 @@ pub struct DecisionView {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("candidate {candidate}: {what} is {found}, but its parts make {computed}")]
 pub struct SumError {
-    /// Which candidate.
+    /// Name of the candidate.
     pub candidate: String,
     /// The total or one contribution.
     pub what: String,
@@ -229,7 +230,7 @@ impl Candidate {
     }
 }
 
-/// Never true for NaN, so that a score that is no number is an error.
+/// Approximate equality. Always false for NaN, so a NaN score is an error.
 fn near(a: f64, b: f64, scale: f64) -> bool {
     (a - b).abs() <= SUM_ERROR_MAX * scale.max(a.abs()).max(b.abs())
 }

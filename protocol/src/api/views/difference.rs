@@ -1,4 +1,4 @@
-//! Two manifests, compared field by field.
+//! Field-by-field comparison of two manifests.
 
 use std::collections::BTreeSet;
 
@@ -6,18 +6,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Most differences that are listed.
+/// Maximum number of differences listed.
 pub const DIFFERENCES_MAX: usize = 1_000;
 
 /// One field that differs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Difference {
-    /// Its path; items with a name are called by it: `spec.codecoapp-msspec[web].podspec.containers[main].image`.
+    /// Path of the field. Named list items are identified by name:
+    /// `spec.codecoapp-msspec[web].podspec.containers[main].image`.
     pub field: String,
-    /// Its value before; absent if it is new.
+    /// Old value; absent if the field is added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<Value>,
-    /// Its value after; absent if it goes.
+    /// New value; absent if the field is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<Value>,
 }
@@ -26,13 +27,13 @@ pub struct Difference {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RevisionView {
-    /// Its number.
+    /// Generation of this version.
     pub generation: u64,
     /// The manifest as it was applied.
     pub manifest: Value,
 }
 
-/// The first [`DIFFERENCES_MAX`] fields that differ.
+/// Returns the first [`DIFFERENCES_MAX`] fields that differ.
 #[must_use]
 pub fn differences(from: &Value, to: &Value) -> Vec<Difference> {
     let mut found = Vec::new();
@@ -53,7 +54,7 @@ fn compare(field: &str, from: Option<&Value>, to: Option<&Value>, found: &mut Ve
             compare(format!("{field}{step}").trim_start_matches('.'), from, to, found);
         }
     }
-    // Also a list whose items are the same in another order.
+    // This also reports a list whose items were only reordered.
     if found.len() == before {
         found.push(Difference { field: field.to_owned(), from: from.cloned(), to: to.cloned() });
     }

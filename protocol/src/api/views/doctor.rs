@@ -1,18 +1,18 @@
-//! What members and commands find when they look after themselves.
+//! Results of the health checks that members and `codeco doctor` run.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::units::WallTime;
 
-/// What a check came to.
+/// Outcome of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Verdict {
-    /// All is well.
+    /// The check passed.
     Ok,
-    /// It works, and will not for long, or not well.
+    /// Working, but degraded or about to fail.
     Warning,
-    /// It does not work.
+    /// The check failed.
     Failed,
 }
 
@@ -20,29 +20,29 @@ pub enum Verdict {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CheckView {
-    /// Who checked: `CLUSTER/NODE`, a hub, or `here` for the machine of the command.
+    /// Origin of the check: `CLUSTER/NODE`, a hub, or `here` for the machine that runs the command.
     pub member: String,
-    /// What was checked, such as `udp hub 10.0.0.1:7400`.
+    /// Name of the check, such as `udp hub 10.0.0.1:7400`.
     pub check: String,
-    /// What it came to.
+    /// Outcome of the check.
     pub verdict: Verdict,
-    /// What was done.
+    /// Description of the test performed.
     pub did: String,
-    /// What was found.
+    /// Observed result.
     pub found: String,
-    /// What to do, where something is to be done.
+    /// Suggested fix, if one is needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
 impl CheckView {
-    /// A check by somebody whose name is filled in later.
+    /// Creates a check result. The member name is filled in later.
     #[must_use]
     pub fn new(check: impl Into<String>, verdict: Verdict, did: impl Into<String>, found: String) -> Self {
         Self { member: String::new(), check: check.into(), verdict, did: did.into(), found, next: None }
     }
 
-    /// With what to do about it, unless all is well.
+    /// Adds a suggested fix, unless the check passed.
     #[must_use]
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = (self.verdict != Verdict::Ok).then(|| next.into());
@@ -50,23 +50,23 @@ impl CheckView {
     }
 }
 
-/// What one member has found.
+/// Check results of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CheckUp {
-    /// Its wall clock.
+    /// The member's wall clock.
     pub now: WallTime,
-    /// Its checks.
+    /// The member's checks.
     pub checks: Vec<CheckView>,
 }
 
-/// What the fleet has found.
+/// Check results of the whole fleet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DoctorView {
     /// Wall clock of the member that answers.
     pub now: WallTime,
-    /// Where hubs can be dialled, as far as known there: UDP addresses.
+    /// UDP addresses of the hubs known to that member.
     pub hubs: Vec<String>,
     /// All checks.
     pub checks: Vec<CheckView>,

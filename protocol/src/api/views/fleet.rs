@@ -1,4 +1,4 @@
-//! Nodes, clusters, events and the actors inside a process.
+//! API views of nodes, clusters, events and the actors inside a process.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use crate::ids::{ClusterName, Incarnation, MemberId, NodeName};
 use crate::resources::Resources;
 use crate::units::WallTime;
 
-/// How a node stands.
+/// Status of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum NodeStatus {
-    /// Takes work.
+    /// Accepts work.
     Ready,
-    /// Is heard and takes no work.
+    /// Reachable, but does not accept work.
     NotReady,
     /// Has not finished joining.
     Joining,
-    /// Hears nobody.
+    /// Cannot reach any other member.
     CutOff,
-    /// Is not heard.
+    /// Not reachable.
     Unknown,
 }
 
@@ -38,30 +38,30 @@ pub struct NodeView {
     /// Identity.
     #[schemars(with = "String")]
     pub id: MemberId,
-    /// Whether it takes work.
+    /// True if the node accepts work.
     pub ready: bool,
-    /// How it stands.
+    /// Current status.
     pub status: NodeStatus,
-    /// Whether it decides for its cluster.
+    /// True if the node is its cluster's lead.
     pub lead: bool,
-    /// Everything it has for work.
+    /// Total resources available for workloads.
     pub capacity: Resources,
-    /// What is promised or used.
+    /// Resources reserved or in use.
     pub used: Resources,
-    /// The rest.
+    /// Resources not reserved or in use.
     pub free: Resources,
-    /// Replicas on it.
+    /// Number of replicas on the node.
     pub replicas: u32,
     /// Version of the agent.
     pub version: String,
-    /// This life of its journal.
+    /// Id of the node's journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub incarnation: Option<Incarnation>,
-    /// When its certificate expires.
+    /// Expiry time of the node's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expires: Option<WallTime>,
-    /// Address it is heard from.
+    /// Address that the node's messages come from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// Age of this view.
@@ -72,17 +72,17 @@ pub struct NodeView {
     /// Labels.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// What is known of its host.
+    /// Facts about the host.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub facts: Vec<FactView>,
 }
 
-/// Where a fact comes from.
+/// Origin of a fact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum FactSource {
-    /// The node found it.
+    /// Discovered by the node.
     Discovered,
-    /// Somebody has declared it.
+    /// Declared by an operator.
     Declared,
 }
 
@@ -94,22 +94,22 @@ pub struct FactView {
     pub name: String,
     /// Value.
     pub value: String,
-    /// Where it comes from.
+    /// Origin of the fact.
     pub source: FactSource,
-    /// How long ago it held for sure, at most.
+    /// Upper bound on the time since the fact was last confirmed.
     pub age_ms: u64,
 }
 
-/// How a cluster stands.
+/// Status of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ClusterStatus {
-    /// Its lead is heard and every node is ready.
+    /// The lead is reachable and every node is ready.
     Ready,
-    /// Its lead is heard and some node is not ready.
+    /// The lead is reachable and some node is not ready.
     Degraded,
-    /// Nobody decides in it.
+    /// The cluster has no lead.
     NoLead,
-    /// Nobody in it is heard.
+    /// No member of the cluster is reachable.
     Unknown,
 }
 
@@ -119,20 +119,20 @@ pub enum ClusterStatus {
 pub struct VoterView {
     /// Name of the node; its id where the name is not known.
     pub node: String,
-    /// The life of its journal in which it votes.
+    /// Id of the journal with which the node votes.
     #[schemars(with = "String")]
     pub incarnation: Incarnation,
-    /// Whether it only votes, and never leads.
+    /// True if the voter only votes and never leads.
     pub witness: bool,
-    /// Whether the lead has heard from it within a lease.
+    /// True if the voter has answered the lead within one lease.
     pub answers: bool,
 }
 
-/// Who may elect a cluster's lead.
+/// The voters that elect a cluster's lead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ElectorateView {
-    /// Grows with every change.
+    /// Incremented on every change.
     pub version: u64,
     /// The voters.
     pub voters: Vec<VoterView>,
@@ -145,13 +145,13 @@ pub struct ClusterView {
     /// Name.
     #[schemars(with = "String")]
     pub name: ClusterName,
-    /// Node that decides in it.
+    /// Node that is the cluster's lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub lead: Option<NodeName>,
     /// Term of the lead.
     pub term: u64,
-    /// Who elects the lead, in the words of the present one.
+    /// The electorate, as reported by the current lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub electorate: Option<ElectorateView>,
     /// Nodes ready.
@@ -160,29 +160,29 @@ pub struct ClusterView {
     pub nodes: u32,
     /// Sum of the nodes' capacity.
     pub capacity: Resources,
-    /// Sum of what is free on ready nodes.
+    /// Sum of the free resources of ready nodes.
     pub free: Resources,
-    /// Replicas in it.
+    /// Number of replicas in the cluster.
     pub replicas: u32,
-    /// How it stands.
+    /// Current status.
     pub status: ClusterStatus,
-    /// What holds about it beside that, such as `Braked`.
+    /// Additional conditions, such as `Braked`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
     /// Age of this view.
     pub age_ms: u64,
 }
 
-/// Whether an event asks for attention.
+/// Severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum EventType {
-    /// It does not.
+    /// Informational.
     Normal,
-    /// It does.
+    /// Needs attention.
     Warning,
 }
 
-/// What an event is about.
+/// The object that an event refers to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct EventObject {
     /// Kind, such as `App`, `Node`, `Replica`, `Actor`.
@@ -198,39 +198,39 @@ impl std::fmt::Display for EventObject {
     }
 }
 
-/// Something that happened.
+/// An event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EventView {
-    /// When, the last time.
+    /// Time of the latest occurrence.
     pub at: WallTime,
-    /// Whether it asks for attention.
+    /// Severity.
     #[serde(rename = "type")]
     pub kind: EventType,
-    /// One word what.
+    /// Machine-readable reason, in one word.
     pub reason: String,
-    /// What it is about.
+    /// The object that the event refers to.
     pub object: EventObject,
-    /// Member that says so.
+    /// Member that reported the event.
     pub member: String,
-    /// One sentence what.
+    /// Human-readable description.
     pub message: String,
-    /// How often.
+    /// Number of occurrences.
     pub count: u64,
-    /// When, the first time.
+    /// Time of the first occurrence.
     pub first_at: WallTime,
 }
 
-/// How an actor stands.
+/// State of an actor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ActorState {
-    /// Takes messages.
+    /// Processing messages.
     Running,
-    /// Failed and waits to be started again.
+    /// Failed; waiting to be restarted.
     BackingOff,
-    /// Failed too often: its supervisor tries it again now and then.
+    /// Failed too often. Its supervisor retries it occasionally.
     GivenUp,
-    /// Was stopped.
+    /// Stopped.
     Stopped,
 }
 
@@ -238,31 +238,31 @@ pub enum ActorState {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ActorView {
-    /// Member whose process it lives in.
+    /// Member whose process runs the actor.
     pub member: String,
     /// Name.
     pub name: String,
-    /// Its supervisor; `None` is the root.
+    /// The actor's supervisor; absent for the root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
-    /// How it stands.
+    /// Current state.
     pub state: ActorState,
-    /// How often it was started again.
+    /// Number of restarts.
     pub restarts: u64,
     /// Messages waiting.
     pub mailbox_depth: u64,
     /// Messages handled.
     pub handled: u64,
-    /// Messages handled a second of late.
+    /// Recent rate of handled messages per second.
     #[serde(default)]
     pub handled_per_second: f64,
-    /// What half of the messages waited at most, in microseconds.
+    /// Median time that messages waited in the mailbox, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_p50_us: Option<u64>,
-    /// What 99 of 100 messages waited at most, in microseconds.
+    /// 99th percentile of the time that messages waited in the mailbox, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_p99_us: Option<u64>,
-    /// What it last failed with.
+    /// Error of the most recent failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 }

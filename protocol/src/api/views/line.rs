@@ -2,11 +2,12 @@
 
 use super::{DecisionView, EventView};
 
-/// A view that is kept on disk, one to a line.
+/// A view that is stored on disk as one line of JSON.
 ///
-/// Not generic: a member writes thousands of them while it places, and this crate is compiled for speed.
+/// Not generic, so the serialisation is compiled in this crate, which is optimised for speed. A member writes
+/// thousands of views during placement.
 pub trait Line {
-    /// JSON, with its line feed; `None` if it cannot be written.
+    /// Returns the JSON with a trailing line feed, or `None` if serialisation fails.
     fn to_line(&self) -> Option<Vec<u8>>;
 }
 

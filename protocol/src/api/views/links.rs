@@ -3,29 +3,29 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How a link stands.
+/// Status of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum LinkStatus {
-    /// The member at its other end answers.
+    /// The remote member answers.
     Up,
-    /// An answer is missing.
+    /// An answer is overdue.
     Silent,
-    /// The member at its other end is believed dead.
+    /// The remote member is considered dead.
     Down,
-    /// No connection is kept any more: what was measured is the past.
+    /// The connection is no longer kept open; the measurements are old.
     Idle,
     /// There never was a connection.
     Unmeasured,
 }
 
-/// Where the figures of a link come from.
+/// Source of a link's figures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum LinkSource {
-    /// The member at its near end has measured them.
+    /// Measured by the member at the near end.
     Measured,
-    /// The round trip follows from where both ends are in the network.
+    /// The round-trip time is estimated from the network coordinates of both ends.
     Estimated,
-    /// Nobody knows.
+    /// No figures are available.
     Unknown,
 }
 
@@ -37,32 +37,32 @@ pub struct LinkView {
     pub from: String,
     /// Far end.
     pub to: String,
-    /// How it stands.
+    /// Current status.
     pub status: LinkStatus,
-    /// Where the figures come from.
+    /// Source of the figures.
     pub source: LinkSource,
-    /// The member that relays its packets, unread, where neither end can dial the other; absent if they go directly.
+    /// Member that relays the encrypted packets if neither end can dial the other. Absent for a direct link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub via: Option<String>,
-    /// Round trip, smoothed, in microseconds. Absent is unknown, never zero.
+    /// Smoothed round-trip time in microseconds. Absent if unknown, never zero.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rtt_us: Option<u64>,
-    /// Least round trip of the last minute, in microseconds.
+    /// Minimum round-trip time of the last minute, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rtt_min_us: Option<u64>,
     /// Mean difference of consecutive round trips, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jitter_us: Option<u64>,
-    /// Share of packets lost of late, from 0 to 1.
+    /// Recent packet loss, from 0 to 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<f64>,
-    /// How far an estimate may be off, as a share of it.
+    /// Relative error of an estimated round-trip time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<f64>,
-    /// Largest UDP payload its path carries, in bytes.
+    /// Largest UDP payload that the path carries, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mtu: Option<u16>,
-    /// Age of the last measurement, or of the older of both points; absent if there is none.
+    /// Age of the last measurement, or of the older of the two coordinates. Absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
 }

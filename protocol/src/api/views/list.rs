@@ -1,47 +1,47 @@
-//! Envelopes: lists and errors.
+//! Envelopes of API responses: lists and errors.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::api::ManifestError;
 
-/// A list as the API answers it.
+/// A list returned by the API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct List<T> {
-    /// Kind of the elements with `List` at its end.
+    /// Kind of the elements, followed by `List`.
     pub kind: String,
     /// Elements.
     pub items: Vec<T>,
-    /// Who did not answer: without them the list is not whole.
+    /// Members that did not answer. If there are any, the list is incomplete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
 impl<T> List<T> {
-    /// A whole list of `kind` (`App`, `Node`, …).
+    /// Creates a complete list of `kind` (`App`, `Node`, …).
     #[must_use]
     pub fn new(kind: &str, items: Vec<T>) -> Self {
         Self { kind: format!("{kind}List"), items, warnings: Vec::new() }
     }
 }
 
-/// The body of every answer that is an error.
+/// The body of every error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, thiserror::Error)]
 #[error("{message}")]
 #[serde(rename_all = "camelCase")]
 pub struct ErrorBody {
     /// Stable code.
     pub code: String,
-    /// What happened.
+    /// Description of the error.
     pub message: String,
-    /// To which object.
+    /// The object concerned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object: Option<String>,
-    /// What to do next.
+    /// Suggested next step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// Everything wrong with a manifest.
+    /// All errors found in a manifest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<ManifestError>,
 }

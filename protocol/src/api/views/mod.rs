@@ -1,5 +1,5 @@
-//! What the HTTP API answers and the command line prints: views, each with its age, none of them a promise.
-//! Times are wall-clock milliseconds; [`rfc3339`](super::rfc3339) writes them for people.
+//! Views returned by the HTTP API and printed by the command line. Each carries its age and may be stale.
+//! Times are wall-clock milliseconds; [`rfc3339`](super::rfc3339) formats them.
 
 mod app;
 mod certs;

@@ -1,4 +1,4 @@
-//! Models that forecast load, and the gates of clusters that let them count.
+//! API views of load forecasting models, and of the per-cluster gates that decide if forecasts are used.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 use crate::ids::ClusterName;
 use crate::units::WallTime;
 
-/// How a gate stands, or that a row is about a learner.
+/// State of a cluster's gate, or `Learner` for the training hub's row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ModelState {
-    /// Learning is switched off there.
+    /// Learning is disabled in the cluster.
     Off,
-    /// There is no model to judge yet.
+    /// There is no model to evaluate yet.
     NoModel,
-    /// Forecasts are made and judged, and change nothing.
+    /// Forecasts are made and evaluated, but do not affect placement.
     Shadow,
-    /// Forecasts are a part of scores.
+    /// Forecasts contribute to placement scores.
     Active,
     /// The row is about the hub that trains.
     Learner,
 }
 
-/// How much a forecast misses by: mean pinball loss of P50 and P95, in shares of capacity.
+/// Forecast error: mean pinball loss of P50 and P95, as a fraction of capacity.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LossView {
@@ -31,7 +31,7 @@ pub struct LossView {
     pub loss: f64,
 }
 
-/// A model where it is trained, or where it is judged.
+/// A model, as seen by the hub that trains it or by a cluster that evaluates it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ModelView {
@@ -41,36 +41,36 @@ pub struct ModelView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub cluster: Option<ClusterName>,
-    /// What it forecasts.
+    /// The quantity that the model forecasts.
     pub model: String,
-    /// Its version; 0 while there is none.
+    /// Model version; 0 while there is no model.
     pub version: u64,
-    /// A newer one, judged beside it.
+    /// Version of a newer model that is being evaluated alongside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<u64>,
-    /// How it stands.
+    /// Current state.
     pub state: ModelState,
-    /// Since when; for a learner, when it last published.
+    /// Time of the last state change; for a learner, time of the last publication.
     pub since: WallTime,
-    /// Why, or what the learner does.
+    /// Reason for the state, or the learner's current activity.
     pub reason: String,
-    /// Steps whose forecasts have come due and are remembered.
+    /// Number of retained steps whose forecasts could be compared with the actual load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rounds: Option<u32>,
     /// Share of loads at or below their forecast P95.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub coverage: Option<f64>,
-    /// Windows it was trained on.
+    /// Number of windows that the model was trained on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub windows: Option<u32>,
-    /// Nodes these came from.
+    /// Number of nodes that supplied those windows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes: Option<u32>,
     /// Length of a step, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step_ms: Option<u32>,
-    /// Its loss and that of each baseline: of a gate on forecasts that have come due, of a learner on windows it was not
-    /// trained on.
+    /// Loss of the model and of each baseline. A gate measures it on past forecasts, a learner on held-out
+    /// windows.
     #[serde(default)]
     pub losses: Vec<LossView>,
     /// Age of this view.

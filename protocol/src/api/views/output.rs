@@ -1,4 +1,4 @@
-//! The output of a container, or of a command in it, piece by piece.
+//! Incremental reading of container logs and of the output of exec commands.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,13 +8,13 @@ use base64::engine::general_purpose::STANDARD;
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Bytes at the end of a log by which that place is found again.
+/// Number of trailing log bytes that are hashed to find a position again.
 const WINDOW: usize = 1_024;
 /// Base of the rolling hash (Karp and Rabin, 1987): any large odd number.
 const BASE: u64 = 0x0000_0100_0000_01b3;
 
-/// The place up to which a log has been read. Logs lose their beginnings, so a length alone would not do; and it holds no
-/// text, because it travels in URLs.
+/// The position up to which a log has been read. A length alone is not enough, because logs are truncated at
+/// the front. The mark holds a hash and no log text, because it is sent in URLs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct LogMark {
     len: usize,
@@ -22,14 +22,14 @@ pub struct LogMark {
 }
 
 impl LogMark {
-    /// The end of a log.
+    /// Returns the mark for the end of `log`.
     #[must_use]
     pub fn end_of(log: &[u8]) -> Self {
         let window = &log[log.len().saturating_sub(WINDOW)..];
         Self { len: log.len(), hash: window.iter().rfold(0, |hash, byte| before(*byte, hash)) }
     }
 
-    /// The part of a later state of that log that is new; all of it if the place is gone.
+    /// Returns the part of `log` after this mark, or all of it if the marked position is gone.
     #[must_use]
     pub fn after(self, log: &[u8]) -> &[u8] {
         let mut end = self.len.min(log.len());
@@ -75,7 +75,7 @@ pub enum ExecStep {
     Session(u32),
 }
 
-/// Without the arguments, which may hold a password.
+/// Omits the arguments, which may contain a password.
 impl fmt::Debug for ExecStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ExecStep")
@@ -86,7 +86,7 @@ impl fmt::Debug for ExecStep {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExecView {
-    /// The number to ask for more with.
+    /// Session id for fetching more output.
     pub session: u32,
     /// New standard output, in Base64.
     #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
@@ -94,7 +94,7 @@ pub struct ExecView {
     /// New standard error, in Base64.
     #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
     pub stderr: Vec<u8>,
-    /// Its exit code, with the last piece.
+    /// Exit code; set in the last response.
     pub exit_code: Option<u8>,
 }
 

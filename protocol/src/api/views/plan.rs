@@ -1,4 +1,4 @@
-//! What applying a manifest would do.
+//! Dry-run results: the changes that applying a manifest would make.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 use super::decision::Candidate;
 use crate::ids::{AppName, ClusterName, Namespace, NodeName, ServiceName};
 
-/// What would become of a replica.
+/// Planned action for a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum PlannedAction {
-    /// It is new.
+    /// The replica is new.
     Create,
-    /// Its service has changed: a new copy replaces it.
+    /// The service has changed, so a new copy replaces the current one.
     Change,
-    /// It stays as it is.
+    /// The replica is unchanged.
     Keep,
-    /// It goes.
+    /// The replica is removed.
     Remove,
-    /// No node can take it now; it would wait.
+    /// No node can run the replica now; it would wait.
     Wait,
 }
 
@@ -28,38 +28,40 @@ pub struct PlannedReplica {
     /// Service.
     #[schemars(with = "String")]
     pub service: ServiceName,
-    /// Which copy.
+    /// Replica index.
     pub index: u32,
-    /// What would become of it.
+    /// Planned action.
     pub action: PlannedAction,
-    /// Cluster it would be in.
+    /// Planned cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub cluster: Option<ClusterName>,
-    /// Node it would get, as that cluster bids now.
+    /// Planned node, according to that cluster's current bid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub node: Option<NodeName>,
-    /// Cluster it is in now.
+    /// Current cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub from_cluster: Option<ClusterName>,
-    /// Node it is on now.
+    /// Current node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub from_node: Option<NodeName>,
-    /// Why; for one that would wait, what stands against it and what would make it fit.
+    /// Reason for the action. For a replica that would wait: the filter reasons, and changes that would make
+    /// it fit.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The clusters considered, with the parts of their scores; best first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub candidates: Vec<Candidate>,
-    /// What the application's intents did to the choice.
+    /// Effects of the application's intents on the choice.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub intents: Vec<String>,
 }
 
-/// What applying one document would do. Nothing was changed or reserved to find out, so it holds for now only.
+/// The plan for applying one document. Nothing is changed or reserved, so the plan may be out of date by the
+/// time it is applied.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PlanView {
@@ -71,14 +73,14 @@ pub struct PlanView {
     pub app: AppName,
     /// Generation that applying would make.
     pub generation: u64,
-    /// Whether applying would change anything.
+    /// True if applying would change anything.
     pub changes: bool,
-    /// Fields that differ from the manifest in force.
+    /// Fields that differ from the current manifest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<super::Difference>,
-    /// Every replica wanted or there.
+    /// All desired and existing replicas.
     pub replicas: Vec<PlannedReplica>,
-    /// What was left out, and intents without effect.
+    /// Omissions from the plan, and intents that have no effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

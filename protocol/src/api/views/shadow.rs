@@ -1,4 +1,4 @@
-//! What we would have done in a cluster beside another scheduler.
+//! Shadow mode: compares CODECO's placement decisions with those of a cluster's own scheduler.
 
 use bincode::{Decode, Encode};
 use schemars::JsonSchema;
@@ -7,29 +7,29 @@ use serde::{Deserialize, Serialize};
 use crate::authority::Authority;
 use crate::ids::ClusterName;
 
-/// Decisions of another scheduler, and ours about the same pods.
+/// Comparison of another scheduler's decisions with CODECO's for the same pods.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ShadowReport {
-    /// Pods for which we had chosen the same node.
+    /// Pods for which CODECO chose the same node.
     pub same_node: u64,
-    /// Pods that are on a node which we find fit, where we had chosen another one.
+    /// Pods on a node that CODECO considers feasible, although it chose another.
     pub other_node: u64,
-    /// Pods that are on a node which we had refused.
+    /// Pods on a node that CODECO rejected.
     pub refused_by_us: u64,
-    /// Pods without a node for which we had one.
+    /// Unscheduled pods for which CODECO found a node.
     pub refused_by_them: u64,
-    /// Pods for which nobody has a node.
+    /// Pods for which neither scheduler found a node.
     pub refused_by_both: u64,
-    /// How many of these for other reasons.
+    /// Pods in `refusedByBoth` for which the schedulers give different reasons.
     pub other_reasons: u64,
     /// Nodes of the cluster.
     pub nodes: u64,
-    /// Nodes on which pods run that could be elsewhere.
+    /// Nodes that run pods which could run elsewhere.
     pub nodes_in_use: u64,
-    /// How many these were if our decisions had been followed, closely packed. All others could be switched off.
+    /// Nodes that would be in use with CODECO's tightly packed placement. All others could be switched off.
     pub nodes_in_use_by_ours: u64,
-    /// The last disagreements about what is possible, and why.
+    /// The most recent disagreements about feasibility, with reasons.
     pub dissents: Vec<Dissent>,
 }
 
@@ -39,21 +39,21 @@ pub struct ShadowReport {
 pub struct Dissent {
     /// Namespace and name.
     pub pod: String,
-    /// Where it is, or why it is nowhere.
+    /// The other scheduler's node, or its reason for choosing none.
     pub theirs: String,
-    /// Where we had put it, or why nowhere.
+    /// CODECO's node, or its reason for choosing none.
     pub ours: String,
 }
 
-/// The same, with whose it is.
+/// The shadow report of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ShadowView {
     /// The cluster.
     #[schemars(with = "String")]
     pub cluster: ClusterName,
-    /// What the fleet may do there.
+    /// The fleet's authority in the cluster.
     pub authority: Authority,
-    /// What would have been.
+    /// The comparison of the two schedulers.
     pub report: ShadowReport,
 }

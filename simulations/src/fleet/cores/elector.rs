@@ -1,4 +1,4 @@
-//! An elector, and the lead in it.
+//! Drives a simulated elector and the lead inside it.
 
 use codeco_placement::election::elector::{ElectorInput, ElectorNote, ElectorOutput};
 use codeco_placement::lead::{LeadNote, LeadOutput};
@@ -15,7 +15,7 @@ use super::super::world::{Core, Event, World};
 use super::Step;
 use crate::engine::invariant::Violation;
 
-/// What a lead says of its cluster besides what is urgent is published this often.
+/// Interval at which a lead publishes the non-urgent facts about its cluster.
 const REST_EVERY: Micros = Micros::from_millis(250);
 
 impl World {
@@ -23,7 +23,7 @@ impl World {
         self.feed_elector_all(at, vec![input])
     }
 
-    /// Feeds inputs that have come together.
+    /// Feeds inputs that arrived together.
     pub(crate) fn feed_elector_all(&mut self, at: usize, inputs: Vec<ElectorInput>) -> Result<(), Violation> {
         let Some(process) = &mut self.machines[at].process else { return Ok(()) };
         let heard = |input| process.syncing.elector.take(input);
@@ -54,7 +54,7 @@ impl World {
         }
         let mut out = Vec::new();
         elector.handle_all(now, inputs, &mut out);
-        // A lease that is renewed as before changes nothing that is looked at here.
+        // A plain lease renewal changes nothing that is checked here.
         let calm = renews && out.iter().all(is_plain_grant);
         if let Some(lead) = elector.in_office().filter(|_| !calm) {
             check_links(lead)?;
@@ -62,13 +62,13 @@ impl World {
             self.oracles.brakes.stepped(pace, lead, &waiting, &self.oracles.places, &told)?;
             self.oracles.stops.note_silence(self.now, now, at, lead);
         }
-        // One that has just become ready has answered nothing before.
+        // Skip the replay if the lead became ready in this step: it did not answer the input before that.
         if let Some(input) = replayed.filter(|_| elector.lead().is_ready() == was_ready) {
             self.counts.replays += 1;
             crate::engine::replay::elector_or_after_time(elector, before, now, &input, &out)?;
         }
         let changed = elector.in_office().map(codeco_placement::lead::Lead::term) != office;
-        // Whoever begins to act is looked at, so that of two the second is.
+        // Checking each lead when it begins to act is enough: of two leads, the second is caught.
         if elector.leads(now) && !led {
             self.check_one_lead(at)?;
         }
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    /// What an elector has written is synced: what depends on it leaves.
+    /// Executes the remaining outputs of an elector once its records are synced.
     pub(crate) fn elector_says(
         &mut self,
         at: usize,
@@ -177,7 +177,7 @@ impl World {
         self.counts.compactions += u64::from(disk.election.compact(elector.map(|core| || core.snapshot())));
     }
 
-    /// Says of a cluster what others should know, if this process leads it.
+    /// Publishes the cluster's facts if this process leads it.
     fn publish_elector(&mut self, at: usize) {
         let now = self.read_clock(at);
         let machine = &mut self.machines[at];
@@ -222,7 +222,7 @@ impl World {
                 });
             }
         }
-        // Nobody has a lead before he hears of it.
+        // Publish a new or newly ready lead at once: members cannot follow it before they learn of it.
         if !known && process.knowledge.tell_now() {
             self.poke(at);
         }
@@ -272,7 +272,7 @@ fn is_plain_grant(output: &ElectorOutput) -> bool {
     )
 }
 
-/// Replicas of which a node says what has become of them, and the node, if it says all that it holds.
+/// Collects the replicas that these inputs report on, and the sending node if it reported all its copies.
 fn told_of(inputs: &[ElectorInput]) -> Said {
     let mut said = Said::default();
     for input in inputs {

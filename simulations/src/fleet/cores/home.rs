@@ -1,4 +1,4 @@
-//! The home of applications.
+//! Drives a simulated home.
 
 use codeco_placement::home::{HomeInput, HomeNote, HomeOutput, HomeRecord};
 use codeco_placement::telling::{app_facts, apps_told};
@@ -16,7 +16,7 @@ impl World {
         self.feed_home_all(at, vec![input])
     }
 
-    /// Feeds inputs that have come together.
+    /// Feeds inputs that arrived together.
     pub(crate) fn feed_home_all(&mut self, at: usize, inputs: Vec<HomeInput>) -> Result<(), Violation> {
         let Some(process) = &mut self.machines[at].process else { return Ok(()) };
         let heard = |input| process.syncing.home.take(input);
@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    /// What a home has written is synced: what depends on it leaves.
+    /// Executes the remaining outputs of a home once its records are synced.
     pub(crate) fn home_says(
         &mut self,
         at: usize,
@@ -106,7 +106,7 @@ impl World {
 
     fn plan_home(&mut self, at: usize) {
         let now = self.read_clock(at);
-        // One that speaks for nothing waits to be asked.
+        // A home without applications or backups needs no ticks.
         let Some(process) = self.machines[at].process.as_ref().filter(|process| process.is_home()) else {
             return;
         };

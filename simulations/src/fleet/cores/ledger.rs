@@ -1,4 +1,4 @@
-//! A node's ledger.
+//! Drives a simulated node's ledger.
 
 use codeco_placement::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
 use codeco_protocol::gossip::{Fact, FactKey};
@@ -13,7 +13,7 @@ use super::super::world::{Core, Event, World};
 use super::Step;
 use crate::engine::invariant::Violation;
 
-/// How long after a process was held up it may not yet have done what was due.
+/// Grace period after a pause, in which a process may still have overdue work.
 const HELD_SLACK: u64 = 200_000;
 
 impl World {
@@ -35,7 +35,7 @@ impl World {
         if let Some(before) = before.filter(|_| !is_listing) {
             check_promises(ledger, &before, &node.capacity, &node.foreign)?;
         }
-        // One that was held up finds out at its next tick.
+        // A process that was paused expires its reservations only at its next tick.
         if machine.held_until + HELD_SLACK < self.now {
             check_reservations(ledger, now)?;
         }
@@ -82,7 +82,7 @@ impl World {
         self.ledger_says(at, others, step, quiet && !wrote)
     }
 
-    /// What a ledger has written is synced: what depends on it leaves.
+    /// Executes the remaining outputs of a ledger once its records are synced.
     pub(crate) fn ledger_says(
         &mut self,
         at: usize,
@@ -152,7 +152,7 @@ impl World {
         self.counts.compactions += u64::from(disk.ledger.compact(ledger.map(|core| || core.snapshot())));
     }
 
-    /// A node that lies says that it has more room than it has.
+    /// Inflates the capacity in a message if the node has the `Liar` fault.
     fn lie(&self, at: usize, mut message: ControlMessage) -> ControlMessage {
         if !self.machines[at].node.as_ref().is_some_and(|node| node.lies) {
             return message;
@@ -171,7 +171,7 @@ impl World {
         message
     }
 
-    /// Says of this node what others should know.
+    /// Publishes the node's facts.
     fn publish_ledger(&mut self, at: usize, quiet: bool) {
         let now = self.read_clock(at);
         let Some(process) = &mut self.machines[at].process else { return };
@@ -198,13 +198,14 @@ impl World {
         self.plan_tell(at);
     }
 
-    /// When a member's clock shows `until`, its guard looks whether its lease has ended.
+    /// Extends the guard's lease to `until` on the machine's clock, and schedules the guard's check for that
+    /// time.
     pub(crate) fn extend_lease(&mut self, at: usize, until: BootTime) {
         let when = self.when(at, until);
         let boot = self.machines[at].boot;
         let Some(node) = &mut self.machines[at].node else { return };
         node.runtime.lease(until);
-        // Without a copy that needs it there is nothing to guard.
+        // Without a `fence` copy there is nothing to guard.
         if node.runtime.has_fenced() {
             self.queue.push(when, Event::GuardFires { at, boot });
         }

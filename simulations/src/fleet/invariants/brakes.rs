@@ -1,5 +1,5 @@
-//! Brakes hold: while a lead misses most of its nodes, nothing of theirs is moved; and never are more copies moved in a
-//! second than the pace allows.
+//! Brake invariant: while most of a lead's nodes are missing, none of their replicas is moved. Also, the
+//! moves per second never exceed the rate limit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,34 +13,35 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::i6_stops::Places;
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// What a node has just said: of which replicas, and who it is, if it said all that it holds.
+/// The replicas that a node has just reported on, and the node's id if it reported all its copies.
 #[derive(Debug, Default)]
 pub(crate) struct Said {
     pub(crate) replicas: Vec<ReplicaId>,
     pub(crate) by: Option<MemberId>,
 }
 
-/// Copies whose nodes are lost, before a lead takes a step.
+/// The replicas whose nodes are lost, captured before a lead takes a step.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
     replicas: Vec<ReplicaId>,
-    /// Whether most nodes are missing.
+    /// True if most nodes are missing.
     braked: bool,
 }
 
-/// See the module.
+/// Checks the brake invariant.
 #[derive(Debug, Default)]
 pub(crate) struct Brakes {
-    /// When copies that lost nodes have left behind were placed anew by each cluster's leads, within the last second.
+    /// For each cluster and term, the times within the last second at which replicas of lost nodes were
+    /// replaced.
     moved: BTreeMap<(usize, Term), VecDeque<BootTime>>,
-    /// Most within a second, of any cluster.
+    /// Most moves within a second in any cluster.
     pub(crate) most: u64,
     /// The node that each replica was last ordered to run on. The order may never have arrived.
     pub(crate) ordered: BTreeMap<ReplicaId, MemberId>,
 }
 
 impl Brakes {
-    /// A lead is about to take a step.
+    /// Captures the lead's state before a step.
     pub(crate) fn before(lead: &Lead) -> Waiting {
         let replicas: Vec<ReplicaId> = lead.waiting_for_nodes().cloned().collect();
         if replicas.is_empty() {
@@ -51,8 +52,8 @@ impl Brakes {
         Waiting { replicas, braked }
     }
 
-    /// It has taken it: no more copies are on their way to other nodes than its pace allows. By its own clock, which is what
-    /// it counts with.
+    /// Checks after a step that the lead's moves are within the rate limit. Uses the lead's own clock, as the
+    /// lead does.
     fn count_moves(
         &mut self,
         (now, cluster, most): (BootTime, usize, u64),
@@ -74,7 +75,8 @@ impl Brakes {
         })
     }
 
-    /// Perhaps on a node's word: of what that is not about, nothing is under way to another node now while the brake holds.
+    /// Checks after a step that, while the brake holds, no replica is being moved, except replicas that a
+    /// node reported on in this step.
     pub(crate) fn stepped(
         &mut self,
         now: (BootTime, usize, u64),
@@ -92,7 +94,7 @@ impl Brakes {
             return Ok(());
         }
         for (replica, mandate) in lead.mandates().filter(|(replica, _)| waiting.contains(replica)) {
-            // One whose node has come back without it need not wait any more.
+            // A replica whose node came back without it need not wait any longer.
             let missed = |name: &NodeName| {
                 lead.members().any(|(node, m)| m.lost && m.name == *name && Some(node) != told.by)
             };

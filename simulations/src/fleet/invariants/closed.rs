@@ -1,5 +1,5 @@
-//! `Closed` means: I do not run it and never will. A node that has said it of an attempt neither sets resources aside for
-//! that attempt again nor promises it, however late its orders come.
+//! Invariant: `Closed` means «I do not run it and never will». A node that has sent `Closed` for an attempt
+//! never reserves or commits that attempt again, however late the orders arrive.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,13 @@ use crate::engine::invariant::{Invariant, Violation, check};
 /// An attempt that a node has closed.
 #[derive(Debug, Clone, Copy)]
 struct End {
-    /// When, in true time.
+    /// Time of closing, in true time.
     at: u64,
-    /// Whether its lead was told.
+    /// True if `Closed` was sent to the lead.
     said: bool,
 }
 
-/// See the module.
+/// Tracks the closed attempts of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Closed(BTreeMap<(usize, ReplicaId, Token), End>);
 
@@ -30,12 +30,12 @@ impl Closed {
         }
     }
 
-    /// When a node has closed an attempt.
+    /// Returns the time at which a node closed an attempt.
     pub(crate) fn since(&self, node: usize, replica: &ReplicaId, token: Token) -> Option<u64> {
         self.0.get(&(node, replica.clone(), token)).map(|end| end.at)
     }
 
-    /// A node answers its lead.
+    /// Records and checks a node's answer to its lead.
     pub(crate) fn says(&mut self, now: u64, node: usize, answer: &ControlMessage) -> Result<(), Violation> {
         match answer {
             ControlMessage::Closed { replica, token, .. } => {

@@ -1,11 +1,12 @@
-//! I1: no promise beyond capacity less known foreign use, per node and resource; no assumption on time.
+//! I1: a node never promises more of any resource than its capacity minus known foreign use. This needs no
+//! timing assumption.
 
 use codeco_placement::ledger::Ledger;
 use codeco_protocol::resources::Resources;
 
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// A ledger has taken a step: what it promises now it promised before, or there is room for it.
+/// Checks after a ledger's step that its promises did not grow, or still fit.
 pub(crate) fn check_promises(
     ledger: &Ledger,
     before: &Resources,

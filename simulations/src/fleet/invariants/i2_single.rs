@@ -1,4 +1,5 @@
-//! I2: a `fence` replica runs on at most one node, given bounded drift, guard delay, true operators.
+//! I2: a `fence` replica runs on at most one node, assuming bounded clock drift, bounded guard delay and
+//! truthful operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +10,12 @@ use codeco_protocol::token::{MandateId, Token};
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// See the module.
+/// Tracks running `fence` copies to check I2.
 #[derive(Debug, Default)]
 pub(crate) struct Single {
-    /// Where fenced copies run.
+    /// The machine and token of each running `fence` copy.
     running: BTreeMap<ReplicaId, BTreeSet<(usize, Token)>>,
-    /// Mandates that are back at their home.
+    /// Mandates that were handed back to their home.
     returned: BTreeMap<ReplicaId, MandateId>,
     /// Replicas that an operator has declared lost with their cluster, although it may still run them.
     pub(crate) excused: BTreeSet<ReplicaId>,
@@ -30,7 +31,7 @@ impl Single {
         }
     }
 
-    /// A home has written that a mandate is back: nothing may run under it.
+    /// Checks that no copy runs under a mandate that a home has journalled as handed back.
     pub(crate) fn home_wrote(&mut self, record: &HomeRecord) -> Result<(), Violation> {
         let HomeRecord::HandedBack { replica, mandate } = record else { return Ok(()) };
         let known = self.returned.entry(replica.clone()).or_insert(*mandate);
@@ -48,7 +49,7 @@ impl Single {
 }
 
 impl World {
-    /// A copy has begun to run.
+    /// Checks a copy that has just started.
     pub(crate) fn check_started(
         &mut self,
         at: usize,
@@ -56,7 +57,8 @@ impl World {
         token: Token,
         fenced: bool,
     ) -> Result<(), Violation> {
-        // One that needs no lease starts wherever it was promised, until its node hears that it is not wanted any more.
+        // A copy that needs no lease may start wherever it was committed, until its node learns that it is no
+        // longer wanted.
         if !fenced {
             return Ok(());
         }
@@ -75,7 +77,7 @@ impl World {
         })
     }
 
-    /// At most one lead of a cluster acts at a time.
+    /// Checks that at most one lead of a cluster acts at a time.
     pub(crate) fn check_one_lead(&self, at: usize) -> Result<(), Violation> {
         let Some(cluster) = self.machines[at].cluster() else { return Ok(()) };
         let acting: Vec<_> = self
@@ -88,7 +90,7 @@ impl World {
         check(acting.len() <= 1, Invariant::OneLead, || format!("{acting:?}"))
     }
 
-    /// Whoever takes office knows what was promised in its cluster's name.
+    /// Checks that a new lead knows every mandate that earlier leads of its cluster accepted.
     pub(crate) fn check_succession(&mut self, at: usize) -> Result<(), Violation> {
         let Some(cluster) = self.machines[at].cluster() else { return Ok(()) };
         let Some(elector) = self.machines[at].process.as_ref().and_then(|p| p.elector.as_ref()) else {

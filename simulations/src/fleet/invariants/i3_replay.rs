@@ -1,2 +1,2 @@
-//! I3: replay or reorder changes nothing. A message that a core has just handled is given to a copy of it again
-//! (`crate::engine::replay`); the network repeats and reorders besides.
+//! I3: replayed or reordered messages change nothing. A message that a core has just handled is delivered
+//! again to a clone of the core (`crate::replay`). The network also repeats and reorders messages.

@@ -6,10 +6,10 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// How late a tick may be.
+/// Allowed lateness of a tick.
 const TICK_SLACK: Micros = Micros::from_millis(100);
 
-/// A ledger has taken a step: nothing is still reserved whose time is over.
+/// Checks after a ledger's step that no expired reservation remains.
 pub(crate) fn check_reservations(ledger: &Ledger, now: BootTime) -> Result<(), Violation> {
     for (replica, entry) in ledger.entries() {
         let overdue =

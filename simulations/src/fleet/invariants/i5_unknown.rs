@@ -1,5 +1,5 @@
-//! I5: unknown is never free, absent or zero. A lead orders from nodes that have told it what they have, and a home offers
-//! to clusters whose leads have.
+//! I5: an unknown value is never treated as free, absent or zero. A lead reserves only on nodes that have
+//! reported their resources to it, and a home offers only to clusters whose leads have reported theirs.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use codeco_protocol::messages::ControlMessage;
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// Which lives of nodes have told which members what they have.
+/// The node incarnations that have reported their resources, by receiving machine.
 #[derive(Debug, Default)]
 pub(crate) struct Known(BTreeSet<(usize, Incarnation)>);
 
@@ -20,7 +20,7 @@ impl Known {
 }
 
 impl World {
-    /// What a lead is about to send does not rest on what it does not know.
+    /// Checks that a lead sends `Reserve` only to a node that has reported its resources.
     pub(crate) fn check_known(&self, at: usize, message: &ControlMessage) -> Result<(), Violation> {
         let ControlMessage::Reserve { replica, incarnation, .. } = message else { return Ok(()) };
         check(self.oracles.known.0.contains(&(at, *incarnation)), Invariant::Unknown, || {

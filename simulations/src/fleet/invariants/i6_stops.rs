@@ -1,5 +1,5 @@
-//! I6: reconnecting deletes nothing without its owner's newer epoch. What runs is stopped only by a newer decision: of its
-//! home, or of its lead, which has placed it anew.
+//! I6: reconnecting deletes nothing without a newer epoch of the owner. A running copy is stopped only by a
+//! newer decision of its home, or because its lead has replaced it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,26 +17,26 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// How long an order of a lead may wait for its records.
+/// The longest time that a lead's order may wait for its records to be stored.
 const HELD_BACK: u64 = 3_000_000;
 
-/// What homes and leads have decided, as far as it can make a copy stop.
+/// The decisions of homes and leads that can justify stopping a copy.
 #[derive(Debug, Default)]
 pub(crate) struct Stops {
     recalled: BTreeSet<(ReplicaId, MandateId)>,
-    /// Of two copies the one that stays: all others go.
+    /// The mandates chosen to stay when a replica had two copies. All other copies must stop.
     kept: BTreeMap<ReplicaId, BTreeSet<MandateId>>,
     given_up: BTreeMap<ReplicaId, MandateId>,
     generations: BTreeMap<(AppUid, ServiceName), u64>,
     deleting: BTreeSet<AppUid>,
-    /// Generation of every promise ever written.
+    /// The generation of every commit ever journalled.
     promised: BTreeMap<(ReplicaId, Token), u64>,
-    /// What leads have ordered to stop, for good reason.
+    /// Copies that a lead has ordered to stop, with a valid reason.
     ordered: BTreeSet<(ReplicaId, Token)>,
-    /// Mandates that leads of each cluster said they have placed, not handed back since.
+    /// For each cluster, the mandates that its leads have accepted and not handed back.
     accepted: BTreeMap<usize, BTreeSet<(ReplicaId, MandateId)>>,
     last_lead: BTreeMap<usize, MemberId>,
-    /// When leads last found homes silent for too long.
+    /// The last time at which each lead found each home silent for too long.
     silent: BTreeMap<(usize, MemberId), u64>,
 }
 
@@ -68,8 +68,8 @@ impl Stops {
         }
     }
 
-    /// Notes which homes a lead has not heard for so long that it must stop what may run once: counted from when they were
-    /// asked what they have answered last; a new lead has asked nothing that was answered.
+    /// Records the homes that have been silent for so long that the lead must stop their `fence` copies.
+    /// Silence counts from when the last answered request was sent. A new lead has no answered request yet.
     pub(crate) fn note_silence(&mut self, now: u64, clock: BootTime, at: usize, lead: &Lead) {
         for (_, m) in lead.mandates() {
             let Some(limit) = m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence) else {
@@ -81,7 +81,7 @@ impl Stops {
         }
     }
 
-    /// Whether a lead has found a home silent within the last moments.
+    /// Returns `true` if the lead recently found this home silent.
     fn was_silent(&self, now: u64, at: usize, home: MemberId) -> bool {
         self.silent.get(&(at, home)).is_some_and(|when| now < when + HELD_BACK)
     }
@@ -90,14 +90,14 @@ impl Stops {
         self.accepted.get(&cluster).into_iter().flatten()
     }
 
-    /// Whether another member led before.
+    /// Records a cluster's lead. Returns `true` if a different member led before.
     pub(crate) fn led_by(&mut self, cluster: usize, lead: MemberId) -> bool {
         self.last_lead.insert(cluster, lead).is_some_and(|before| before != lead)
     }
 
     fn has_newer_decision(&self, replica: &ReplicaId, token: Token, returned: bool) -> bool {
         let Some(generation) = self.promised.get(&(replica.clone(), token)) else {
-            // Never promised: nothing runs that could be stopped.
+            // The copy was never committed, so there is nothing to stop.
             return true;
         };
         let newest = self.generations.get(&(replica.app, replica.service.clone()));
@@ -110,17 +110,17 @@ impl Stops {
     }
 }
 
-/// Where replicas were placed last.
+/// The last placement of each replica.
 #[derive(Debug, Default)]
 pub(crate) struct Places(BTreeMap<ReplicaId, (usize, NodeName, MandateId)>);
 
 impl Places {
-    /// Where a replica was placed last.
+    /// Returns the last placement of a replica.
     pub(crate) fn last(&self, replica: &ReplicaId) -> Option<&(usize, NodeName, MandateId)> {
         self.0.get(replica)
     }
 
-    /// Whether a placement is on another node, and in another cluster, than the last.
+    /// Records a placement. Returns two flags: the node changed, and the cluster changed.
     pub(crate) fn placed(
         &mut self,
         replica: &ReplicaId,
@@ -134,7 +134,7 @@ impl Places {
 }
 
 impl World {
-    /// A lead has written: what it gives up is no longer its to keep.
+    /// Observes an elector's record. A mandate that the lead hands back no longer counts as accepted.
     pub(crate) fn elector_wrote(&mut self, at: usize, record: &ElectionRecord) {
         let Some(cluster) = self.machines[at].cluster() else { return };
         let elector = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref());
@@ -172,7 +172,8 @@ impl World {
         Ok(())
     }
 
-    /// A lead stops what runs only for a newer decision: the home's, or its own newer placement.
+    /// Checks that a lead stops a running copy only because of a newer decision of the home, or its own newer
+    /// placement.
     pub(crate) fn check_lead_orders(&mut self, at: usize, message: &ControlMessage) -> Result<(), Violation> {
         self.check_known(at, message)?;
         let cluster = self.machines[at].cluster().unwrap_or(0);
@@ -182,7 +183,8 @@ impl World {
             ControlMessage::LeaseGrant { revoke, .. } => revoke.clone(),
             ControlMessage::Accepted { replica, mandate, .. } => {
                 let elector = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref());
-                // What is handed back already left its answer behind; it was true when it was given.
+                // The answer may be about a mandate that has been handed back since. It was true when the
+                // lead produced it.
                 if elector.is_some_and(|e| e.lead().mandates().any(|(known, _)| known == replica)) {
                     let accepted = self.oracles.stops.accepted.entry(cluster).or_default();
                     accepted.insert((replica.clone(), *mandate));
@@ -197,8 +199,8 @@ impl World {
             let placed = mandate.and_then(|(_, m)| m.stage.placement());
             let closing =
                 mandate.is_some_and(|(_, m)| matches!(m.stage, Stage::Closing(p) if p.token == token));
-            // Of two copies the one placed last stays. One that needs a lease is dead where that has been waited out, so that
-            // an older one may be the only one.
+            // Of two copies, the one placed last stays. A `fence` copy is dead once its lease has been waited
+            // out, so an older copy may be the only one left.
             let fenced = mandate.is_some_and(|(_, m)| m.spec.partition == PartitionPolicy::Fence);
             let replaced = placed.is_some_and(|p| p.token > token || (fenced && p.token != token));
             let holds = |at: usize, drained_only: bool| {
@@ -214,7 +216,8 @@ impl World {
             let drained = self.nodes_of(cluster).any(|at| holds(at, true));
             let limit = mandate
                 .and_then(|(_, m)| m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence));
-            // What may run once ends with its home's silence. What a lead decides leaves when its records are safe.
+            // A `fence` copy must stop when its home is silent. The lead sends that order only after its
+            // records are stored.
             let home = mandate.map(|(_, m)| m.home.owner);
             let silent = home.is_some_and(|home| self.oracles.stops.was_silent(self.now, at, home));
             let silent = silent && limit.is_some();
@@ -233,7 +236,7 @@ impl World {
         Ok(())
     }
 
-    /// A node stops what runs only by order, or if its journal says that it must not run.
+    /// Checks that a node stops a running copy only on a lead's order, or if its journal forbids the copy.
     pub(crate) fn check_stop(&self, at: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
         let Some(node) = &self.machines[at].node else { return Ok(()) };
         let runs =

@@ -1,10 +1,10 @@
-//! I7: ASSURED reservations never exceed link or medium.
+//! I7: ASSURED reservations never exceed the capacity of a link or shared medium.
 
 use codeco_placement::lead::Lead;
 
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// A lead has taken a step: what is reserved on links and uplink fits.
+/// Checks after a lead's step that the reservations on links and on the uplink fit.
 pub(crate) fn check_links(lead: &Lead) -> Result<(), Violation> {
     // Without a channel there is nothing to add up.
     if lead.mandates().all(|(_, mandate)| mandate.context.channels.is_empty()) {

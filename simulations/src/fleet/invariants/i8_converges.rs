@@ -1,5 +1,5 @@
-//! I8: once faults stop and no brake or operator question stands, every feasible replica runs, exactly once, within the
-//! published budget.
+//! I8: once faults stop, and no brake or question to an operator is pending, every feasible replica runs
+//! exactly once within the published time budget.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,11 @@ use codeco_protocol::token::Token;
 use super::super::world::World;
 use crate::engine::runtime::State;
 
-/// A copy that runs: where, under which token, of which generation, how far.
+/// A running copy: machine, token, generation and state.
 type Copy = (usize, Token, u64, State);
 
 impl World {
-    /// Of workloads, and of those who decide about them, what is not yet as it must be.
+    /// Describes the first workload, lead or home that has not converged. Returns `None` if all have.
     pub(crate) fn unsettled(&self) -> Option<String> {
         if let Some(machine) = self.machines.iter().find(|m| m.process.is_none() && !m.is_gone()) {
             return Some(format!("{} is down", machine.name));
@@ -60,7 +60,7 @@ impl World {
                 }
             }
         }
-        // What a home that never comes back has given runs on: nobody else may end it.
+        // Copies of a permanently failed home keep running, because no other member may stop them.
         let homeless =
             |token: &Token| self.machine(token.epoch.owner).is_some_and(|at| self.machines[at].is_gone());
         running.retain(|_, copies| !copies.iter().all(|(_, token, ..)| homeless(token)));
@@ -70,7 +70,7 @@ impl World {
         self.leftovers()
     }
 
-    /// Applications, each at the home of the highest epoch.
+    /// Returns each application as held by the home with the highest epoch.
     pub(crate) fn apps(&self) -> BTreeMap<AppUid, (usize, &App)> {
         let mut apps: BTreeMap<AppUid, (usize, &App)> = BTreeMap::new();
         for (at, machine) in self.machines.iter().enumerate() {
@@ -86,7 +86,7 @@ impl World {
         apps
     }
 
-    /// The node that leads a cluster now, and its lead.
+    /// Returns the machine that currently leads a cluster, and its lead.
     pub(crate) fn lead_of(&self, cluster: usize) -> Option<(usize, &Lead)> {
         let leading = self.nodes_of(cluster).filter_map(|at| {
             let elector = self.machines[at].process.as_ref()?.elector.as_ref()?;
@@ -108,8 +108,8 @@ impl World {
         running
     }
 
-    /// Whether a replica is missing, or serves under an older specification, for which there is no room: of itself, or of
-    /// others of its service that a change has stopped at.
+    /// Returns `true` if a replica is missing or outdated for lack of room: either for itself, or for other
+    /// replicas of its service that block the rollout.
     fn waits_for_room(&self, app: &App, service: &ServiceSpec, replica: &ReplicaId, copies: &[Copy]) -> bool {
         match copies {
             [] => !self.fits_somewhere(app, service, None),
@@ -127,7 +127,7 @@ impl World {
                     }
                 };
                 let blocked = (0..service.replicas).filter(|index| stuck(*index)).count();
-                // What moves first holds up what comes after it.
+                // A blocked replica holds up those that come later in the rollout.
                 blocked > 0 && (stuck(replica.index) || blocked >= service.max_unavailable as usize)
                     || app.spec.services.iter().any(|other| other.spec.generation > service.spec.generation)
             }
@@ -135,7 +135,8 @@ impl World {
         }
     }
 
-    /// Whether a node has room for a copy of a service, if one that runs makes way.
+    /// Returns `true` if some node has room for a copy of the service, counting the resources of the copy
+    /// `instead` as free.
     fn fits_somewhere(&self, app: &App, service: &ServiceSpec, instead: Option<(usize, Token)>) -> bool {
         self.nodes().any(|(at, machine, node)| {
             let ledger = machine.process.as_ref().and_then(|process| process.ledger.as_ref());
@@ -150,7 +151,8 @@ impl World {
         })
     }
 
-    /// Whether links are declared on the way from a node to all other ends of a service's ASSURED channels.
+    /// Returns `true` if link capacities are declared from this node to all other ends of the service's
+    /// ASSURED channels.
     fn has_links_for(&self, app: &App, service: &ServiceSpec, at: usize) -> bool {
         let context = &app.spec.context;
         let reserved = context.channels.iter().filter(|channel| channel.reserves().is_some());
@@ -206,7 +208,8 @@ impl World {
         (!agrees).then(|| format!("runs under {token}, its home has {mandate:?}, lost {:?}", entry.lost))
     }
 
-    /// As many voters as the cluster is worth, each in its present life and with every record.
+    /// Describes a problem with the electorate, if any. It must have enough voters for the cluster's size,
+    /// each in its current incarnation and with every record stored.
     fn electorate_unsettled(&self, cluster: usize) -> Option<String> {
         let (at, _) = self.lead_of(cluster)?;
         let elector = self.machines[at].process.as_ref()?.elector.as_ref()?;
@@ -233,7 +236,7 @@ impl World {
         None
     }
 
-    /// Promises, stops and mandates that nobody needs.
+    /// Describes a leftover commit, unfinished stop or mandate, if there is one.
     fn leftovers(&self) -> Option<String> {
         for (_, machine, node) in self.nodes().filter(|(_, machine, _)| !machine.is_gone()) {
             let running: Vec<_> =

@@ -1,5 +1,5 @@
-//! What must always hold, one file for each promise, with the sentence it protects. Each is told what happens as it
-//! happens, and keeps of it what it needs to judge the next step.
+//! The invariants, one per file. Each checker observes events as they happen and keeps the state it needs to
+//! check the next step.
 
 mod brakes;
 mod closed;
@@ -20,7 +20,7 @@ pub(crate) use i1_promises::check_promises;
 pub(crate) use i4_reservations::check_reservations;
 pub(crate) use i7_links::check_links;
 
-/// The observers of one run.
+/// The invariant checkers of one run.
 #[derive(Debug, Default)]
 pub(crate) struct Oracles {
     pub(crate) single: i2_single::Single,

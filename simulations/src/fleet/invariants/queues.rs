@@ -1,10 +1,11 @@
-//! No queue without bound: what waits at a process, and what a journal has grown to, stays below what its size explains.
+//! Invariant: no queue is unbounded. The event queue and the journals stay below limits that depend on their
+//! expected size.
 
 use super::super::machine::COMPACT_AT;
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// Events that may wait for each machine.
+/// Maximum queued events per machine.
 const EVENTS_EACH: usize = 4_000;
 
 impl World {

@@ -1,4 +1,5 @@
-//! The deleted never return: nothing of an application whose end is on disk is promised or started any more.
+//! Invariant: deleted applications never return. Once the removal is journalled, no copy is committed or
+//! started.
 
 use std::collections::BTreeSet;
 
@@ -9,19 +10,21 @@ use codeco_protocol::token::{MandateId, Token};
 
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// See the module.
+/// Tracks deleted applications.
 #[derive(Debug, Default)]
 pub(crate) struct Deleted {
     removed: BTreeSet<AppUid>,
-    /// By whom.
+    /// Applications being deleted, each with the machine of the deleting home.
     deleting: BTreeSet<(usize, AppUid)>,
     promised: BTreeSet<(ReplicaId, Token)>,
-    /// Mandates of a cluster that was declared lost, perhaps wrongly: it acts on them until it has handed them back.
+    /// Mandates of a cluster that was declared lost, perhaps wrongly. The cluster acts on them until it has
+    /// handed them back.
     written_off: BTreeSet<(ReplicaId, MandateId)>,
 }
 
 impl Deleted {
-    /// One that has given an application up to another home forgets it as well: that deletes nothing.
+    /// Observes a home's record. A home that gave an application up to another home also removes it, but that
+    /// is no deletion.
     pub(crate) fn home_wrote(&mut self, at: usize, record: &HomeRecord) {
         match record {
             HomeRecord::Deleting { app } => {
@@ -49,7 +52,7 @@ impl Deleted {
 
     pub(crate) fn ledger_wrote(&mut self, node: &str, record: &LedgerRecord) -> Result<(), Violation> {
         let LedgerRecord::Committed { replica, token, .. } = record else { return Ok(()) };
-        // A node that lost its journal writes down again what it still runs; only new promises count.
+        // A node that lost its journal records its running copies again. Only new commits count.
         let is_new = self.promised.insert((replica.clone(), *token));
         check(!is_new || !self.has_ended(replica, *token), Invariant::Deleted, || {
             format!("{node} promises {replica} {token}")

@@ -1,5 +1,5 @@
-//! Views agree after healing: everybody who lives is seen as alive by all others of its cluster and by hubs, and its facts
-//! are known as far as it has told them.
+//! Invariant: views agree after healing. Every live member is seen as alive by the rest of its cluster and by
+//! the hubs, and all facts that it has published are known.
 
 use codeco_membership::Liveness;
 use codeco_protocol::gossip::Mark;
@@ -10,13 +10,14 @@ use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
 impl World {
-    /// What somebody does not see or know of another as it is.
+    /// Describes the first difference between a view and the truth, if there is one.
     pub(crate) fn views_differ(&self) -> Option<String> {
         self.members_differ().or_else(|| self.facts_differ())
     }
 
-    /// A member has heard what `owner` said in one of its lives, from itself or through others. It never goes back to an
-    /// earlier life, nor to less of the same; and whoever hears a member itself knows it in the life that speaks.
+    /// Checks a member's view after it received facts of `owner`, directly or relayed. The view never goes
+    /// back to an earlier life or a lower version. After a direct message it is at least at the sender's
+    /// current life.
     pub(crate) fn check_heard(
         &self,
         at: usize,
@@ -33,7 +34,7 @@ impl World {
         })
     }
 
-    /// In the end: whoever knows as much of a member as it has said knows exactly that.
+    /// Final check: a view at the owner's current version has exactly the owner's facts.
     pub(crate) fn compare_views(&self) -> Result<(), Violation> {
         for (observer, here) in self.machines.iter().enumerate() {
             let Some(process) = &here.process else { continue };
@@ -51,7 +52,7 @@ impl World {
         Ok(())
     }
 
-    /// Two members of which one does not see the other as it is.
+    /// Describes the first member that is wrong about another's liveness, if there is one.
     pub(crate) fn members_differ(&self) -> Option<String> {
         for cluster in 0..self.clusters.len() {
             for observer in self.nodes_of(cluster) {

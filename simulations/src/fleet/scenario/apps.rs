@@ -1,4 +1,5 @@
-//! Applications as their users write them, and users that move: a vehicle is at one access point after the other.
+//! Applications from manifests, and users that move, such as a vehicle that passes one access point after
+//! another.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +9,25 @@ use serde::{Deserialize, Serialize};
 use super::super::acts::micros;
 use super::{Act, At, Scenario};
 
-/// Most copies of one application.
+/// Maximum number of instances of one application.
 const COPIES_MAX: usize = 1_000;
 
 /// An application from a manifest.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AppShape {
-    /// File with one `CodecoApp`, beside the scenario or among the examples that come with the program.
+    /// File with one `CodecoApp`, next to the scenario or among the built-in examples.
     pub manifest: String,
-    /// What is in it; read from the file if not given.
+    /// The manifest's text. Read from the file if not given.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
-    /// So many of them, called NAME-1, NAME-2 …
+    /// Number of instances, named NAME-1, NAME-2 …
     #[serde(default = "one")]
     pub copies: usize,
-    /// The cluster whose first agent is its home, from 1; a hub if not given.
+    /// The cluster whose first agent is the home, numbered from 1. If not given, a hub is the home.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<usize>,
-    /// Where one of its services has to be, one place after the other.
+    /// The stops that one of the application's services must follow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Route>,
 }
@@ -35,20 +36,20 @@ fn one() -> usize {
     1
 }
 
-/// The way of whoever a service serves. At each stop the user, or the tool that follows him, applies the manifest with the
-/// selectors of that stop.
+/// The route of a service's user. At each stop the user, or a tool that tracks the user, applies the manifest
+/// with that stop's selectors.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Route {
-    /// The service that is where he is: his access point's part of the application.
+    /// The service that must run at the user's stop: the part of the application at the access point.
     pub service: String,
-    /// Time at a stop: least and most.
+    /// Seconds at a stop: minimum and maximum.
     pub every_s: (f64, f64),
-    /// The stops, in order; after the last one comes the first again. Copies of the application begin at different ones.
+    /// The stops, in order and repeating. Instances of the application start at different stops.
     pub stops: Vec<Stop>,
 }
 
-/// One place.
+/// One stop of a route.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Stop {
@@ -59,10 +60,10 @@ pub struct Stop {
 }
 
 impl AppShape {
-    /// The manifest of a copy of the application whose user is at a stop.
+    /// Returns the manifest of the instance `copy` with its user at `stop`.
     ///
     /// # Errors
-    /// What is wrong with it, each with its line.
+    /// Returns the manifest's errors, each with its line.
     pub(crate) fn manifest(&self, copy: usize, stop: usize) -> Result<CodecoApp, String> {
         let errors = |list: Vec<codeco_protocol::api::ManifestError>| {
             list.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
@@ -74,7 +75,7 @@ impl AppShape {
         let mut app = apps.remove(0);
         if self.copies > 1 {
             app.metadata.name = format!("{}-{}", app.metadata.name, copy + 1);
-            // Channels speak of it by this name.
+            // Channels refer to the application by this name, so clear it in both places.
             app.spec.app_name = None;
             let channels = app.spec.services.iter_mut().flat_map(|service| &mut service.service_channels);
             channels.for_each(|channel| channel.other_service.app_name = None);
@@ -100,7 +101,7 @@ impl AppShape {
         Ok(app)
     }
 
-    /// The stop at which the user of a copy begins.
+    /// Returns the initial stop of an instance's user.
     pub(crate) fn first_stop(&self, copy: usize) -> usize {
         let stops = self.route.as_ref().map_or(1, |route| route.stops.len());
         copy * stops / self.copies.max(1)
@@ -131,12 +132,12 @@ impl AppShape {
 }
 
 impl Scenario {
-    /// Users bring their applications, and move, until `end_s`.
+    /// Returns the acts in which users apply their applications and move, until `end_s`.
     pub(crate) fn journeys(&self, seed: u64, end_s: f64) -> Vec<At> {
         let mut acts = Vec::new();
         for (app, shape) in self.apps.iter().enumerate() {
             for copy in 0..shape.copies {
-                // Of its own, so that leaving one out changes no other.
+                // Each instance has its own rng, so that removing one changes no other.
                 let own = (app as u64) << 32 | copy as u64;
                 let mut rng = fastrand::Rng::with_seed(seed ^ own.wrapping_mul(0x9E37_79B9_7F4A_7C15));
                 let begin = self.faults.begin_s;

@@ -1,4 +1,4 @@
-//! What the agents of a cluster declare, as their options would, and where the cluster is.
+//! The options that a cluster's agents declare, and the cluster's location.
 
 use std::collections::BTreeMap;
 
@@ -7,33 +7,33 @@ use codeco_protocol::demands::{Level, NodeTraits};
 use codeco_protocol::units::{BitsPerSecond, Bytes};
 use serde::{Deserialize, Serialize};
 
-/// What the agents of a cluster declare, and where it is. In a label `{cluster}` stands for the number of the cluster and
-/// `{node}` for that of the node within it, both from 1.
+/// The options that a cluster's agents declare, and its location. In a label, `{cluster}` is replaced by the
+/// cluster's number and `{node}` by the node's number within it, both from 1.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClusterShape {
-    /// Where it is: the label of a node of the network's topology; by lot if not given.
+    /// The cluster's location: the label of a node in the network's topology. Random if not given.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub town: Option<String>,
-    /// What every way into the cluster or out of it takes besides, one way, in milliseconds: its access network.
+    /// One-way delay of the cluster's access network in milliseconds, added to all traffic into or out of it.
     pub access_ms: f64,
     /// Labels of the cluster.
     pub labels: BTreeMap<String, String>,
     /// Labels of each of its nodes.
     pub node_labels: BTreeMap<String, String>,
-    /// Capacity of its uplink; if not given, it is not known, and carries nothing that is assured.
+    /// Capacity of the cluster's uplink. If not given, it is unknown and carries no assured channel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uplink: Option<String>,
-    /// The same of the link of each node.
+    /// Capacity of each node's link. If not given, it is unknown and carries no assured channel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
     /// Memory of each node.
     pub memory: String,
-    /// Level of security of its nodes.
+    /// Security level of the nodes.
     pub security: String,
-    /// Level of compliance of its nodes.
+    /// Compliance level of the nodes.
     pub compliance: String,
-    /// Power of a node in watts, idle and at full load, where it differs from the fleet's.
+    /// Idle and full-load power of a node in watts, if different from the fleet's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub power_w: Option<(u64, u64)>,
 }
@@ -55,7 +55,7 @@ impl Default for ClusterShape {
     }
 }
 
-/// The same in typed units, of one node.
+/// The declared options of one node, parsed into typed units.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Declared {
     pub(crate) cluster_labels: Vec<(String, String)>,
@@ -66,10 +66,10 @@ pub(crate) struct Declared {
 }
 
 impl ClusterShape {
-    /// What a node of it declares. Both numbers begin with 1.
+    /// Returns the declared options of one node. Both numbers start at 1.
     ///
     /// # Errors
-    /// The field, what is there, and what was expected.
+    /// Names the invalid field, its value and the expected value.
     pub(crate) fn of_node(&self, cluster: usize, node: usize) -> Result<Declared, String> {
         let labels = |labels: &BTreeMap<String, String>| {
             let named = |text: &String| {

@@ -1,24 +1,24 @@
-//! What a use case is judged by: a figure taken over a whole run, and its bound.
+//! KPIs of a use case: a value measured over a whole run, and its bounds.
 
 use serde::{Deserialize, Serialize};
 
 use super::Scenario;
 
-/// A figure and its bound.
+/// A KPI and its bounds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KpiShape {
-    /// What it is, in words.
+    /// Description of the KPI.
     pub about: String,
-    /// What is measured.
+    /// The quantity to measure.
     pub measure: Measure,
-    /// Bound.
+    /// Upper bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_most: Option<f64>,
-    /// Bound.
+    /// Lower bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<f64>,
-    /// Number of the application among those of the scenario, from 1.
+    /// Number of the application in the scenario, from 1.
     #[serde(default = "first")]
     pub app: usize,
 }
@@ -27,55 +27,55 @@ fn first() -> usize {
     1
 }
 
-/// What is measured of an application, from when all of it has run for the first time until the end of the run. Where there
-/// are several copies of the application, the worst of them counts; of shares, those of all copies together.
+/// A quantity measured for an application, from the first time it is fully running until the end of the run.
+/// With several instances the worst one counts; percentiles are taken over all instances together.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Measure {
-    /// Per cent of the time in which so many replicas of a service were ready.
+    /// Percentage of the time in which enough replicas of a service were ready.
     Serving {
-        /// Which service.
+        /// The service's name.
         service: String,
-        /// How many; all that the manifest wants if not given.
+        /// Replicas required. Defaults to the number in the manifest.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         replicas: Option<usize>,
     },
-    /// The longest time, in seconds, in which fewer were.
+    /// The longest time, in seconds, in which too few replicas of a service were ready.
     Interruption {
-        /// Which service.
+        /// The service's name.
         service: String,
-        /// How many; all that the manifest wants if not given.
+        /// Replicas required. Defaults to the number in the manifest.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         replicas: Option<usize>,
     },
-    /// One way from the replicas of a channel's sender, each to the nearest of its receiver, in milliseconds: so many per cent
-    /// of their time it was not more. Where an end is missing or cut off, it is endless.
+    /// A percentile of the one-way delay from each replica of a channel's sender to the nearest replica of
+    /// its receiver, in milliseconds. The delay is infinite while an end is missing or cut off.
     Delay {
-        /// Which channel.
+        /// The channel's name.
         channel: String,
-        /// Per cent of the time.
+        /// The percentile, over time.
         percent: f64,
     },
-    /// Seconds from when the user has moved until the service that is where he is runs there, with the other end of each of
-    /// its channels within that channel's limit of delay. So many per cent of all moves took no longer.
+    /// A percentile of the seconds from a user's move until the route's service runs at the new stop, with
+    /// each of its channels within its delay limit.
     Following {
-        /// Per cent of the moves.
+        /// The percentile, over all moves.
         percent: f64,
     },
-    /// The most replicas that were outside of these regions at any time.
+    /// The largest number of replicas that were outside the given regions at any time.
     Outside {
         /// The regions.
         regions: Vec<String>,
-        /// Of which service; of all if not given.
+        /// The service to count. Defaults to all services.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         service: Option<String>,
     },
-    /// The most that all replicas drew at any time, in per cent of the fleet's power at full load.
+    /// Peak power of all replicas, in per cent of the fleet's power at full load.
     Power,
 }
 
 impl Measure {
-    /// So many per cent of all values count.
+    /// Returns the percentile, if the measure has one.
     pub(crate) fn percent(&self) -> Option<f64> {
         match self {
             Self::Delay { percent, .. } | Self::Following { percent } => Some(*percent),
@@ -83,7 +83,7 @@ impl Measure {
         }
     }
 
-    /// In what it is measured.
+    /// Returns the unit of the measure.
     #[must_use]
     pub fn unit(&self) -> &'static str {
         match self {
@@ -96,13 +96,13 @@ impl Measure {
 }
 
 impl KpiShape {
-    /// Whether a figure is within its bounds.
+    /// Returns `true` if a value is within the bounds.
     #[must_use]
     pub fn holds(&self, figure: f64) -> bool {
         self.at_most.is_none_or(|most| figure <= most) && self.at_least.is_none_or(|least| figure >= least)
     }
 
-    /// The bound, in words.
+    /// Returns the bounds as text.
     #[must_use]
     pub fn bound(&self) -> String {
         let unit = self.measure.unit();
