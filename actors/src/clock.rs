@@ -38,7 +38,7 @@ impl Alarm {
 
     /// Sleeps until the alarm time, clamped between `least` and `most`. Returns `false` if the alarm was
     /// moved earlier meanwhile.
-    pub(crate) async fn goes_off(&self, least: Duration, most: Duration) -> bool {
+    pub(crate) async fn wait(&self, least: Duration, most: Duration) -> bool {
         let due = self.at.load(Ordering::Acquire);
         let wait = Duration::from_micros(due.saturating_sub(boot_now().0)).clamp(least, most);
         tokio::select! {

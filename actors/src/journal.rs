@@ -35,7 +35,7 @@ pub struct Journal<R> {
 
 /// The result of opening a journal.
 #[derive(Debug)]
-pub struct Opened<R> {
+pub struct OpenedJournal<R> {
     /// The journal, ready to append.
     pub journal: Journal<R>,
     /// Its records, in order.
@@ -49,7 +49,7 @@ impl<R: WireMessage> Journal<R> {
     ///
     /// # Errors
     /// [`JournalError`]; an existing file is left as it was.
-    pub fn open(path: &Path, writer: &str) -> Result<Opened<R>, JournalError> {
+    pub fn open(path: &Path, writer: &str) -> Result<OpenedJournal<R>, JournalError> {
         let io = |action| {
             let path = path.to_owned();
             move |source| JournalError::Io { path, action, source }
@@ -81,7 +81,7 @@ impl<R: WireMessage> Journal<R> {
             file.write_all(&header(writer)).map_err(io("write"))?;
             file.sync_all().map_err(io("sync"))?;
             sync_folder(path).map_err(io("sync the folder"))?;
-            return Ok(Opened { journal: Self::at(path, file, HEADER_LEN as u64), records, torn });
+            return Ok(OpenedJournal { journal: Self::at(path, file, HEADER_LEN as u64), records, torn });
         }
         if torn > 0 {
             file.set_len(good).map_err(io("cut off a torn record"))?;
@@ -92,7 +92,7 @@ impl<R: WireMessage> Journal<R> {
         // The same holds for the rename with which a compaction replaced the old file.
         sync_folder(path).map_err(io("sync the folder"))?;
         file.seek(SeekFrom::Start(good)).map_err(io("seek"))?;
-        Ok(Opened { journal: Self::at(path, file, good), records, torn })
+        Ok(OpenedJournal { journal: Self::at(path, file, good), records, torn })
     }
 
     fn at(path: &Path, file: File, len: u64) -> Self {

@@ -97,15 +97,15 @@ fn report(options: &Options, seed: u64, bars: Bars, figures: &[Figures]) -> Repo
 
 /// The server and client processes of one side.
 struct Pair {
-    _server: Running,
-    client: Running,
+    _server: BenchProcess,
+    client: BenchProcess,
 }
 
 impl Pair {
     fn start(side: Side, options: &Options, folder: &Path) -> Result<Self, Error> {
-        let mut server = Running::start(side, options, folder, None)?;
+        let mut server = BenchProcess::start(side, options, folder, None)?;
         let port = server.read_line()?;
-        let mut client = Running::start(side, options, folder, Some(port.trim()))?;
+        let mut client = BenchProcess::start(side, options, folder, Some(port.trim()))?;
         client.read_line()?;
         Ok(Self { _server: server, client })
     }
@@ -119,13 +119,13 @@ impl Pair {
     }
 }
 
-struct Running {
+struct BenchProcess {
     child: Child,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
 }
 
-impl Running {
+impl BenchProcess {
     fn start(side: Side, options: &Options, folder: &Path, port: Option<&str>) -> Result<Self, Error> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["actor-call-process", side.name(), "--folder"]).arg(folder);
@@ -148,7 +148,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for BenchProcess {
     fn drop(&mut self) {
         // The process may already have exited.
         let _ = self.child.kill();

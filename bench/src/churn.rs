@@ -3,7 +3,7 @@
 use std::thread::ScopedJoinHandle;
 
 use clap::Args;
-use codeco_workloads::churn::{Failed, OURS, Outcome, outcomes};
+use codeco_workloads::churn::{CODECO_VARIANTS, ChurnError, Outcome, outcomes};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples, confidence};
@@ -34,15 +34,18 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     let mut report = Report::new("churn", seed, u64::from(options.hours), &setting, bars);
     let seeds: Vec<u64> = (seed..seed + options.seeds.max(1)).collect();
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let play = |seeds: &[u64]| -> Result<Vec<Vec<Outcome>>, Failed> {
+    let simulate = |seeds: &[u64]| -> Result<Vec<Vec<Outcome>>, ChurnError> {
         seeds.iter().map(|seed| outcomes(*seed, options.hours, options.looks)).collect()
     };
     let played = std::thread::scope(|scope| {
-        let threads: Vec<_> =
-            seeds.chunks(seeds.len().div_ceil(cores)).map(|seeds| scope.spawn(move || play(seeds))).collect();
+        let threads: Vec<_> = seeds
+            .chunks(seeds.len().div_ceil(cores))
+            .map(|seeds| scope.spawn(move || simulate(seeds)))
+            .collect();
         threads.into_iter().map(ScopedJoinHandle::join).collect::<Result<Vec<_>, _>>()
     });
-    let played = played.map_err(|_| "a simulation failed")?.into_iter().collect::<Result<Vec<_>, Failed>>();
+    let played =
+        played.map_err(|_| "a simulation failed")?.into_iter().collect::<Result<Vec<_>, ChurnError>>();
     let played: Vec<Vec<Outcome>> =
         played.map_err(|failed| -> Box<dyn std::error::Error> { failed })?.concat();
     let samples = |at: usize, metric, of: Figure| Samples {
@@ -82,9 +85,12 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
             report.add(&Samples { metric: likely, values, ..samples.clone() });
         }
         // A ratio below one means that the confidence intervals do not overlap.
-        let others =
-            all[OURS..].iter().map(|samples| likely_of(samples)[0]).fold(f64::INFINITY, f64::min).max(0.0);
-        for ours in &all[..OURS] {
+        let others = all[CODECO_VARIANTS..]
+            .iter()
+            .map(|samples| likely_of(samples)[0])
+            .fold(f64::INFINITY, f64::min)
+            .max(0.0);
+        for ours in &all[..CODECO_VARIANTS] {
             let samples = Samples { metric: highest, values: vec![likely_of(ours)[2]], ..ours.clone() };
             report.against(&samples, "lowest likely of all others", others);
         }

@@ -12,7 +12,7 @@
 
 use std::path::PathBuf;
 
-use codeco_workloads::energy::{Fleet, Totals, days, fleet, parse, play};
+use codeco_workloads::energy::{Fleet, Totals, days, fleet, parse, run_policy};
 use codeco_workloads::policies::{
     BestFit, Curve, DotProduct, KubeScheduler, Nomad, Peaks, Policy, Scorer, Sparrow, TwoChoices, Watts,
 };
@@ -98,20 +98,20 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
         options.servers, options.boards, options.days, options.moves
     );
     let mut report = Report::new("energy", seed, u64::from(options.days), &setting, bars);
-    let mut told: Vec<(&'static str, Vec<Totals>)> = Vec::new();
+    let mut by_policy: Vec<(&'static str, Vec<Totals>)> = Vec::new();
     for seed in seed..seed + options.rounds {
         let mut fleet = fleet(&results, options.servers, options.boards, seed);
         fleet.is_always_on = options.always_on;
         let days = days(&fleet, options.days, seed);
         for (at, mut policy) in policies(&fleet, seed).into_iter().enumerate() {
-            if told.len() <= at {
-                told.push((policy.name(), Vec::new()));
+            if by_policy.len() <= at {
+                by_policy.push((policy.name(), Vec::new()));
             }
-            told[at].1.push(play(&fleet, &days, policy.as_mut(), options.moves));
+            by_policy[at].1.push(run_policy(&fleet, &days, policy.as_mut(), options.moves));
         }
     }
     for (metric, unit, figure) in METRICS {
-        let samples = told.iter().map(|(policy, totals)| {
+        let samples = by_policy.iter().map(|(policy, totals)| {
             let values = totals.iter().map(figure).collect();
             Samples { case: (*policy).to_owned(), metric, unit, values }
         });
@@ -125,8 +125,8 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
             }
         }
     }
-    for (ours, totals) in &told[..OURS] {
-        for (other, others) in &told[OURS..] {
+    for (ours, totals) in &by_policy[..OURS] {
+        for (other, others) in &by_policy[OURS..] {
             let paired = |of: fn(&Totals, &Totals) -> f64| {
                 let pairs = totals.iter().zip(others);
                 confidence(&pairs.map(|(ours, other)| 100.0 * of(ours, other)).collect::<Vec<f64>>())

@@ -15,9 +15,9 @@ use codeco_protocol::units::Micros;
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
-use crate::stage::{self, Error, Looks, Shape, Stage};
+use crate::testbed::{self, Error, FleetShape, Polling, Testbed};
 
-const LOOKS: Looks = Looks { deadline: Duration::from_secs(60), pause: Duration::from_millis(5) };
+const POLLING: Polling = Polling { deadline: Duration::from_secs(60), pause: Duration::from_millis(5) };
 const APP: &str = "failover";
 
 /// Options of `failover`.
@@ -41,8 +41,8 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let mut random = fastrand::Rng::with_seed(seed);
     let agent_args = vec!["--lease-ms".into(), options.lease_ms.to_string().into()];
-    let shape = Shape { clusters: 1, nodes: options.nodes, runtime: RuntimeKind::Process, agent_args };
-    let mut failover = Failover(Stage::start(shape, LOOKS)?);
+    let shape = FleetShape { clusters: 1, nodes: options.nodes, runtime: RuntimeKind::Process, agent_args };
+    let mut failover = Failover(Testbed::start(shape, POLLING)?);
     let mut figures = Figures::default();
     for _ in 0..options.trials {
         // Kill at a random point between two lease renewals.
@@ -101,7 +101,7 @@ impl Figures {
     }
 }
 
-struct Failover(Stage);
+struct Failover(Testbed);
 
 impl Failover {
     fn trial(&mut self, options: &Options, pause: Duration) -> Result<Trial, Error> {
@@ -168,5 +168,5 @@ fn app(replicas: u32) -> serde_json::Value {
         "name": "work", "command": ["sh", "-c", script],
         "resources": {"requests": {"cpu": "10m", "memory": "1Mi"}},
     });
-    stage::app(APP, &container, &serde_json::json!({"replicas": replicas, "partitionPolicy": "fence"}))
+    testbed::app(APP, &container, &serde_json::json!({"replicas": replicas, "partitionPolicy": "fence"}))
 }

@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use codeco_actors::pdlc::baseline::{BASELINES, baselines};
 use codeco_actors::pdlc::forecaster::Forecaster;
-use codeco_actors::pdlc::gate::{Record, Round, Verdict};
+use codeco_actors::pdlc::gate::{GateDecision, Round, TrackRecord};
 use codeco_actors::pdlc::history::SEASON;
+use codeco_actors::pdlc::input::ForecastInput;
 use codeco_actors::pdlc::loss::{loss, quantile};
-use codeco_actors::pdlc::outlook::Outlook;
 use codeco_actors::pdlc::{HORIZON, WINDOW};
 use codeco_hub::learner::{Example, Training, TrainingConfig};
 use codeco_protocol::text;
@@ -31,8 +31,8 @@ use ridge::Ridge;
 type Error = Box<dyn std::error::Error>;
 
 /// Ends of the training part and the validation part, as fractions of a series.
-const TRAIN: f64 = 0.6;
-const PICK: f64 = 0.8;
+const TRAINING_END: f64 = 0.6;
+const VALIDATION_END: f64 = 0.8;
 #[allow(clippy::cast_possible_truncation)]
 const SEASON_STEPS: usize = SEASON as usize;
 
@@ -59,15 +59,15 @@ pub(crate) struct Options {
 struct Series {
     name: String,
     train: Vec<Example>,
-    pick: Vec<Example>,
-    judge: Vec<Example>,
+    validation: Vec<Example>,
+    test: Vec<Example>,
 }
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let series = read_all(&options.data)?;
     let train: Vec<Example> = series.iter().flat_map(|one| one.train.iter().copied()).collect();
-    let pick: Arc<[Example]> = series.iter().flat_map(|one| one.pick.iter().copied()).collect();
+    let pick: Arc<[Example]> = series.iter().flat_map(|one| one.validation.iter().copied()).collect();
     let (steps, batch, rate, decay) = (options.steps, options.batch, options.rate, options.decay);
     let mut training = Training::new(TrainingConfig { seed, steps, batch, rate, decay }, &train, pick);
     while !training.run(100) {}
@@ -77,17 +77,17 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let mut report = Report::new("forecast", seed, train.len() as u64, &setting, bars);
     let (mut gated, mut alone, mut off, mut covered) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for one in &series {
-        let told = judge(one, &model);
-        report.compare(&told.ours, &told.simple);
-        gated.push(told.ours.values[0] / told.simple.values[0]);
-        alone.push(told.alone / told.simple.values[0]);
-        off.push((told.coverage - 0.95).abs());
-        covered.push(told.coverage);
+        let scores = evaluate(one, &model);
+        report.compare(&scores.ours, &scores.simple);
+        gated.push(scores.ours.values[0] / scores.simple.values[0]);
+        alone.push(scores.ungated / scores.simple.values[0]);
+        off.push((scores.coverage - 0.95).abs());
+        covered.push(scores.coverage);
         report.add(&Samples {
             case: format!("{}, without gate", one.name),
             metric: "MAE",
             unit: "‰",
-            values: vec![told.alone],
+            values: vec![scores.ungated],
         });
     }
     let all = |metric, unit, values: Vec<f64>| Samples { case: "all series".into(), metric, unit, values };
@@ -103,31 +103,31 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     Ok(report)
 }
 
-struct Told {
+struct SeriesScores {
     ours: Samples,
     simple: Samples,
-    alone: f64,
+    ungated: f64,
     coverage: f64,
 }
 
-fn judge(series: &Series, model: &Forecaster) -> Told {
-    let ridge = Ridge::picked(&series.train, &series.pick);
-    let simple = |name: &'static str, past: &Outlook| match BASELINES.iter().position(|known| *known == name)
-    {
-        Some(at) => baselines(past)[at].map(|forecast| forecast.p50),
-        None => Some(ridge.forecast(past)),
-    };
-    let ours = |past: &Outlook| model.forecast(past).map(|forecast| forecast.p50);
+fn evaluate(series: &Series, model: &Forecaster) -> SeriesScores {
+    let ridge = Ridge::fit_best(&series.train, &series.validation);
+    let simple =
+        |name: &'static str, past: &ForecastInput| match BASELINES.iter().position(|known| *known == name) {
+            Some(at) => baselines(past)[at].map(|forecast| forecast.p50),
+            None => Some(ridge.forecast(past)),
+        };
+    let ours = |past: &ForecastInput| model.forecast(past).map(|forecast| forecast.p50);
     let names = BASELINES.iter().copied().chain(["ridge"]);
     let picked = names
-        .map(|name| (name, error(&series.pick, |past| simple(name, past))))
+        .map(|name| (name, error(&series.validation, |past| simple(name, past))))
         .min_by(|a, b| a.1.total_cmp(&b.1));
     let name = picked.map_or("last", |(name, _)| name);
-    let alone = error(&series.judge, ours);
-    let theirs = error(&series.judge, |past| simple(name, past));
+    let alone = error(&series.test, ours);
+    let theirs = error(&series.test, |past| simple(name, past));
     let (open, gated) = through_gate(series, model, |past| simple(name, past));
     let (mut below, mut all) = (0.0, 0.0);
-    for example in &series.judge {
+    for example in &series.test {
         for (p95, actual) in
             model.forecast(&example.past).iter().flat_map(|f| f.p95.iter().zip(&example.actual))
         {
@@ -136,10 +136,10 @@ fn judge(series: &Series, model: &Forecaster) -> Told {
         }
     }
     let figure = |case: String, value| Samples { case, metric: "MAE", unit: "‰", values: vec![value] };
-    Told {
+    SeriesScores {
         ours: figure(format!("{}, gate open {:.0} %", series.name, 100.0 * open), gated),
         simple: figure(name.to_owned(), theirs),
-        alone,
+        ungated: alone,
         coverage: below / f64::max(all, 1.0),
     }
 }
@@ -150,23 +150,23 @@ fn judge(series: &Series, model: &Forecaster) -> Told {
 fn through_gate(
     series: &Series,
     model: &Forecaster,
-    simple: impl Fn(&Outlook) -> Option<[f32; HORIZON]>,
+    simple: impl Fn(&ForecastInput) -> Option<[f32; HORIZON]>,
 ) -> (f64, f64) {
-    let steps: Vec<&Example> = series.pick.iter().chain(&series.judge).collect();
-    let (mut record, mut active, mut open, mut sum) = (Record::default(), false, 0.0, 0.0);
+    let steps: Vec<&Example> = series.validation.iter().chain(&series.test).collect();
+    let (mut record, mut active, mut open, mut sum) = (TrackRecord::default(), false, 0.0, 0.0);
     for (at, example) in steps.iter().enumerate() {
         if let Some(due) = at.checked_sub(HORIZON + 1).map(|due| steps[due]) {
             record.push(round(model, due));
-            match record.verdict(active) {
-                Verdict::Wins(_) => active = true,
-                Verdict::Loses(_) if active => {
+            match record.evaluate(active) {
+                GateDecision::Wins(_) => active = true,
+                GateDecision::Loses(_) if active => {
                     active = false;
                     record.clear();
                 }
-                Verdict::Loses(_) | Verdict::Open(_) => {}
+                GateDecision::Loses(_) | GateDecision::Inconclusive(_) => {}
             }
         }
-        if at < series.pick.len() {
+        if at < series.validation.len() {
             continue;
         }
         let ours = if active { model.forecast(&example.past).map(|forecast| forecast.p50) } else { None };
@@ -179,7 +179,7 @@ fn through_gate(
         sum += missed.sum::<f64>() / steps;
     }
     #[allow(clippy::cast_precision_loss)]
-    let count = series.judge.len().max(1) as f64;
+    let count = series.test.len().max(1) as f64;
     (open / count, 1_000.0 * sum / count)
 }
 
@@ -195,7 +195,7 @@ fn round(model: &Forecaster, due: &Example) -> Round {
 }
 
 /// Mean absolute error in thousandths; infinite where there is no forecast.
-fn error(examples: &[Example], forecast: impl Fn(&Outlook) -> Option<[f32; HORIZON]>) -> f64 {
+fn error(examples: &[Example], forecast: impl Fn(&ForecastInput) -> Option<[f32; HORIZON]>) -> f64 {
     let (mut sum, mut count) = (0.0, 0.0);
     for example in examples {
         let Some(p50) = forecast(&example.past) else { return f64::INFINITY };
@@ -237,7 +237,7 @@ fn read(path: &Path) -> Result<Series, Error> {
     let mut values = values_of(&text).map_err(|why| format!("{}:{why}", path.display()))?;
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let part = |share: f64| (values.len() as f64 * share) as usize;
-    let (train_end, pick_end) = (part(TRAIN), part(PICK));
+    let (train_end, pick_end) = (part(TRAINING_END), part(VALIDATION_END));
     let largest = values[..train_end].iter().copied().fold(f32::MIN_POSITIVE, f32::max);
     values.iter_mut().for_each(|value| *value /= largest);
     // Targets lie wholly within their part, so that no example leaks values of the next part.
@@ -245,7 +245,7 @@ fn read(path: &Path) -> Result<Series, Error> {
         (from.max(WINDOW)..to.saturating_sub(HORIZON)).map(|at| example(&values, at)).collect()
     };
     let (train, pick) = (examples(0, train_end), examples(train_end, pick_end));
-    Ok(Series { name, train, pick, judge: examples(pick_end, values.len()) })
+    Ok(Series { name, train, validation: pick, test: examples(pick_end, values.len()) })
 }
 
 /// Parses the column named `value`, or the second of two columns. Lines above the header are skipped as
@@ -279,7 +279,7 @@ fn example(values: &[f32], at: usize) -> Example {
     let mean = known.iter().sum::<f32>() / known.len() as f32;
     let array = |from: usize| std::array::from_fn(|step| values[from + step]);
     Example {
-        past: Outlook {
+        past: ForecastInput {
             window: std::array::from_fn(|step| values[at - WINDOW + step]),
             season: at.checked_sub(SEASON_STEPS).map(array),
             mean,
@@ -310,8 +310,8 @@ mod tests {
         let series = read(&path).unwrap();
         let last = |part: &[Example]| part.last().unwrap().actual[HORIZON - 1] * 599.0;
         assert!((last(&series.train) - 598.0).abs() < 0.01, "{}", last(&series.train));
-        assert!((last(&series.pick) - 798.0).abs() < 0.01);
-        assert!((series.judge[0].past.window[WINDOW - 1] * 599.0 - 799.0).abs() < 0.01);
+        assert!((last(&series.validation) - 798.0).abs() < 0.01);
+        assert!((series.test[0].past.window[WINDOW - 1] * 599.0 - 799.0).abs() < 0.01);
         std::fs::write(&path, "timestamp,value\n2014,much\n").unwrap();
         assert!(read(&path).err().unwrap().to_string().contains("s.csv:2"));
     }

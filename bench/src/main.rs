@@ -21,8 +21,8 @@ mod rebalance;
 mod rejoin;
 mod report;
 mod simulator;
-mod stage;
 mod submit;
+mod testbed;
 mod usage;
 mod watching;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use codeco_solver::check;
-use codeco_workloads::mixed::{Case, Planted, case, optima, planted};
+use codeco_workloads::mixed::{Case, PlantedSolution, case, optima, planted};
 use codeco_workloads::reassignment::{Limits, solve};
 
 use crate::bars::Bars;
@@ -53,7 +53,8 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
         #[allow(clippy::cast_precision_loss)]
         means.push(gaps.iter().sum::<f64>() / gaps.len() as f64);
         worst.push(gaps.iter().copied().fold(0.0, f64::max));
-        for (missed, kind) in missed.iter_mut().zip([Planted::Packing, Planted::Communities]) {
+        for (missed, kind) in missed.iter_mut().zip([PlantedSolution::Packing, PlantedSolution::Communities])
+        {
             let mut found = 0.0;
             for number in 0..PLANTED {
                 let case = planted(kind, PLANTED_NODES, PLANTED_LOAD, number);

@@ -1,4 +1,5 @@
-//! `placement-trace`: the pods of a real GPU cluster, placed one by one by our policy and by those of known schedulers.
+//! `placement-trace`: the pods of a real GPU cluster, placed one by one by our policy and by those of known
+//! schedulers.
 //!
 //! The traces are Alibaba's `cluster-trace-gpu-v2023`, read from the folder in `CODECO_DATA` (not in this
 //! repository). They are replayed as in Weng et al., «Beware of Fragmentation», USENIX ATC 2023: pods arrive
@@ -10,7 +11,7 @@ use std::path::PathBuf;
 use codeco_workloads::policies::{
     BestFit, DotProduct, Fgd, Foresight, KubeScheduler, Mix, Nomad, Policy, Scorer, Sparrow, TwoChoices,
 };
-use codeco_workloads::traces::{Figures, Trace, arrivals, play, read};
+use codeco_workloads::traces::{Trace, TraceStats, arrivals, read, run_trace};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
@@ -54,10 +55,10 @@ fn policies(trace: &Trace, seed: u64) -> Vec<Box<dyn Policy>> {
 }
 
 /// A metric's name, its unit, its index into [`LOADS`], and the function that computes it.
-type Metric = (&'static str, &'static str, usize, fn(&Figures) -> f64);
+type Metric = (&'static str, &'static str, usize, fn(&TraceStats) -> f64);
 
 /// Unplaced GPUs, in per cent of those requested.
-fn unplaced(figures: &Figures) -> f64 {
+fn unplaced(figures: &TraceStats) -> f64 {
     100.0 * figures.unplaced as f64 / figures.asked.max(1) as f64
 }
 
@@ -84,18 +85,18 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     let pods = traces.first().map_or(0, |(_, trace)| trace.pods.len() as u64);
     let mut report = Report::new("placement-trace", seed, pods, "pods one by one, none ends", bars);
     for (name, trace) in &traces {
-        let mut told: Vec<(&'static str, Vec<Vec<Figures>>)> = Vec::new();
+        let mut by_policy: Vec<(&'static str, Vec<Vec<TraceStats>>)> = Vec::new();
         for seed in seed..seed + options.rounds {
             let pods = arrivals(trace, LOADS[LOADS.len() - 1], seed);
             for (at, mut policy) in policies(trace, seed).into_iter().enumerate() {
-                if told.len() <= at {
-                    told.push((policy.name(), Vec::new()));
+                if by_policy.len() <= at {
+                    by_policy.push((policy.name(), Vec::new()));
                 }
-                told[at].1.push(play(trace, &pods, policy.as_mut(), &LOADS));
+                by_policy[at].1.push(run_trace(trace, &pods, policy.as_mut(), &LOADS));
             }
         }
         for (metric, unit, load, figure) in METRICS {
-            let samples = told.iter().map(|(policy, rounds)| {
+            let samples = by_policy.iter().map(|(policy, rounds)| {
                 let values = rounds.iter().filter_map(|round| round.get(load)).map(figure).collect();
                 Samples { case: format!("{name}, {policy}"), metric, unit, values }
             });

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use codeco_console::kubernetes::{Cluster, Part, PlayedNode, Tools};
+use codeco_console::kubernetes::{Cluster, KubernetesComponent, KwokNode, Tools};
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
-use crate::stage::Error;
+use crate::testbed::Error;
 use crate::usage::{Usage, usage};
 
 /// Maximum concurrent pod creation requests.
@@ -28,10 +28,10 @@ const AT_ONCE: usize = 32;
 /// Nodes created per kubectl call.
 const BATCH: usize = 500;
 /// Above this many nodes, heartbeats would be most of the API server's load.
-const MANY: u32 = 1_000;
+const LARGE_CLUSTER_NODES: u32 = 1_000;
 /// In a large cluster, the lease duration is the node count divided by this. Leases are renewed four times
 /// per duration.
-const SIGNS_PER_SECOND: u32 = 10;
+const LEASES_PER_SECOND: u32 = 10;
 /// Time limit of a round.
 const DEADLINE: Duration = Duration::from_secs(300);
 /// Pause between measurements, so that late work is not charged to the next scheduler.
@@ -65,16 +65,16 @@ struct Side {
 
 /// Timestamps of one pod.
 #[derive(Debug, Clone, Copy, Default)]
-struct Life {
+struct PodTimes {
     submitted: Option<Instant>,
     bound: Option<Instant>,
     ready: Option<Instant>,
 }
 
 /// Our scheduler's process; killed on drop.
-struct Ours(Child);
+struct SchedulerProcess(Child);
 
-impl Drop for Ours {
+impl Drop for SchedulerProcess {
     fn drop(&mut self) {
         // The process may already have exited, and has no state to save.
         let _ = self.0.kill();
@@ -102,13 +102,13 @@ fn requests(log: &Path, agent: &str) -> Result<usize, Error> {
 }
 
 /// Submits pods, and waits until all are ready.
-async fn submit(client: &Client, scheduler: &str, count: usize) -> Result<Vec<Life>, Error> {
+async fn submit(client: &Client, scheduler: &str, count: usize) -> Result<Vec<PodTimes>, Error> {
     let pods: Api<Pod> = Api::default_namespaced(client.clone());
     let own = watcher::Config::default().labels("app=bench");
     let mut events = std::pin::pin!(watcher(pods.clone(), own));
     // Establish the watch before creating pods.
     while !matches!(events.next().await, Some(Ok(Event::InitDone))) {}
-    let mut lives: BTreeMap<String, Life> = BTreeMap::new();
+    let mut lives: BTreeMap<String, PodTimes> = BTreeMap::new();
     let submitting = futures::stream::iter(0..count).map(|at| {
         let pods = pods.clone();
         async move {
@@ -170,7 +170,8 @@ impl Side {
         let (Usage { seconds, memory }, asked) = (usage(self.pid)?, requests(log, self.agent)? - asked);
         let first = lives.iter().filter_map(|life| life.submitted).min().ok_or("no pod was submitted")?;
         let millis = |from: Instant, to: Instant| to.saturating_duration_since(from).as_secs_f64() * 1e3;
-        let last = |when: fn(&Life) -> Option<Instant>| lives.iter().filter_map(when).max().unwrap_or(first);
+        let last =
+            |when: fn(&PodTimes) -> Option<Instant>| lives.iter().filter_map(when).max().unwrap_or(first);
         let mut waits: Vec<f64> =
             lives.iter().filter_map(|life| Some(millis(life.submitted?, life.bound?))).collect();
         waits.sort_by(f64::total_cmp);
@@ -203,33 +204,33 @@ const METRICS: [(&str, &str); 6] = [
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let tools = Tools::ready(&mut |what| eprintln!("{what}"))?;
+    let tools = Tools::find_or_build(&mut |what| eprintln!("{what}"))?;
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::start(&tools, folder.path(), "pods")?;
-    if options.nodes > MANY {
-        cluster.set_lease(options.nodes / SIGNS_PER_SECOND)?;
+    if options.nodes > LARGE_CLUSTER_NODES {
+        cluster.set_lease(options.nodes / LEASES_PER_SECOND)?;
     }
-    let node = |number: u32| PlayedNode {
+    let node = |number: u32| KwokNode {
         name: format!("node-{number}"),
         labels: vec![("topology.kubernetes.io/zone".to_owned(), format!("zone-{}", number % 3))],
         cpu: "32".into(),
         memory: "128Gi".into(),
     };
-    let nodes: Vec<PlayedNode> = (0..options.nodes).map(node).collect();
+    let nodes: Vec<KwokNode> = (0..options.nodes).map(node).collect();
     for batch in nodes.chunks(BATCH) {
         eprintln!("adding {} nodes", batch.len());
         cluster.add_nodes(batch)?;
     }
-    cluster.start_part(Part::Scheduler)?;
+    cluster.start_part(KubernetesComponent::Scheduler)?;
     let kubeconfig = cluster.kubeconfig().display().to_string();
     let ours = Command::new(std::env::current_exe()?)
         .args([crate::CODECO, "scheduler", "--authority", "place", "--kubeconfig", &kubeconfig])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .spawn()?;
-    let ours = Ours(ours);
+    let ours = SchedulerProcess(ours);
     let side = |scheduler, agent, pid| Side { scheduler, agent, pid, figures: BTreeMap::new() };
-    let theirs = cluster.pid(Part::Scheduler).ok_or("kube-scheduler does not run")?;
+    let theirs = cluster.pid(KubernetesComponent::Scheduler).ok_or("kube-scheduler does not run")?;
     let mut sides =
         [side("codeco", "codeco/", ours.0.id()), side("default-scheduler", "kube-scheduler/", theirs)];
     let runtime = tokio::runtime::Runtime::new()?;

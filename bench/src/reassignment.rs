@@ -49,7 +49,7 @@ pub(crate) struct Options {
 }
 
 /// The costs that repeated searches reached on one instance within one budget.
-struct Found<'a> {
+struct InstanceCosts<'a> {
     instance: &'a Instance,
     costs: Vec<f64>,
 }
@@ -71,7 +71,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         for instance in &instances {
             let mut costs = Vec::new();
             for seed in (seed..).take(options.seeds as usize) {
-                progress.tell(&instance.name, *budget);
+                progress.show(&instance.name, *budget);
                 let limits = Limits {
                     deadline: Instant::now() + Duration::from_secs(u64::from(*budget)),
                     threads,
@@ -80,7 +80,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
                 costs.push(search(instance, limits, judge.as_ref())?);
                 progress.done += u64::from(*budget);
             }
-            all.push(Found { instance, costs });
+            all.push(InstanceCosts { instance, costs });
         }
         for found in &all {
             found.add_to(&mut report, *budget);
@@ -98,13 +98,13 @@ fn search(instance: &Instance, limits: Limits, judge: Option<&Judge>) -> Result<
     let cost = check(&instance.problem, &instance.before, &answer.assignment)?.total();
     let others = judge.map(|judge| judge.cost(instance, &answer.assignment)).transpose()?;
     if cost != answer.cost || others.is_some_and(|theirs| theirs != cost) {
-        let told = format!("{}, seed {}: the search says {}", instance.name, limits.seed, answer.cost);
-        return Err(format!("{told}, our judge {cost}, the other {others:?}").into());
+        let claim = format!("{}, seed {}: the search says {}", instance.name, limits.seed, answer.cost);
+        return Err(format!("{claim}, our judge {cost}, the other {others:?}").into());
     }
     Ok(cost as f64)
 }
 
-impl Found<'_> {
+impl InstanceCosts<'_> {
     fn add_to(&self, report: &mut Report, budget: u32) {
         let samples = |metric, unit, values| Samples {
             case: format!("{}, {budget} s", self.instance.name),
@@ -132,7 +132,7 @@ impl Found<'_> {
 /// Adds summary rows: the number of instances that match the reference, and the 80th percentile and maximum
 /// cost ratio.
 #[allow(clippy::cast_precision_loss)]
-fn sum_up(all: &[Found<'_>], budget: u32, report: &mut Report) {
+fn sum_up(all: &[InstanceCosts<'_>], budget: u32, report: &mut Report) {
     let samples = |metric, unit, value| Samples {
         case: format!("all {}, {budget} s", all.len()),
         metric,
@@ -160,7 +160,7 @@ struct Progress {
 }
 
 impl Progress {
-    fn tell(&self, name: &str, budget: u32) {
+    fn show(&self, name: &str, budget: u32) {
         let mut error = std::io::stderr();
         if error.is_terminal() {
             // A failed progress write is harmless.

@@ -58,8 +58,8 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         .collect();
     let mut found = Vec::new();
     for (fleet, seed) in fleets.iter().zip(seed..) {
-        let each = options.budget.iter().map(|budget| searched(fleet, *budget, seed));
-        found.push(each.collect::<Result<Vec<Found>, Error>>()?);
+        let each = options.budget.iter().map(|budget| run_search(fleet, *budget, seed));
+        found.push(each.collect::<Result<Vec<SearchResult>, Error>>()?);
     }
     for (number, budget) in options.budget.iter().enumerate() {
         add_search(&mut report, *budget, &found, number);
@@ -73,7 +73,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
 }
 
 /// The result of one search.
-struct Found {
+struct SearchResult {
     /// The fleet's cost before the search, and the best cost found.
     before: u64,
     best: u64,
@@ -85,7 +85,7 @@ struct Found {
     ordered: Duration,
 }
 
-fn searched(fleet: &Fleet, budget: u32, seed: u64) -> Result<Found, Error> {
+fn run_search(fleet: &Fleet, budget: u32, seed: u64) -> Result<SearchResult, Error> {
     let (problem, before) = (&fleet.problem, &fleet.placement);
     let mut search = Search::improving(problem, before, seed)?;
     let began = now();
@@ -100,8 +100,8 @@ fn searched(fleet: &Fleet, budget: u32, seed: u64) -> Result<Found, Error> {
     let began = now();
     let moves = moves(problem, before, best, usize::MAX);
     let ordered = now() - began;
-    let reached = execution::carried_out(problem, before, &moves)?;
-    Ok(Found {
+    let reached = execution::execute_moves(problem, before, &moves)?;
+    Ok(SearchResult {
         before: check(problem, before, before)?.total(),
         best: cost,
         costs: check(problem, before, &reached)?,
@@ -112,24 +112,25 @@ fn searched(fleet: &Fleet, budget: u32, seed: u64) -> Result<Found, Error> {
 }
 
 #[allow(clippy::cast_precision_loss)]
-fn add_search(report: &mut Report, budget: u32, found: &[Vec<Found>], number: usize) {
-    let samples = |metric, unit, value: &dyn Fn(&Found, &Found) -> f64| Samples {
+fn add_search(report: &mut Report, budget: u32, found: &[Vec<SearchResult>], number: usize) {
+    let samples = |metric, unit, value: &dyn Fn(&SearchResult, &SearchResult) -> f64| Samples {
         case: format!("{budget} s of search"),
         metric,
         unit,
         values: found.iter().map(|all| value(&all[number], &all[all.len() - 1])).collect(),
     };
-    let gain = |of: &Found| (of.before - of.best) as f64;
-    let missed = |of: &Found, last: &Found| 100.0 * (1.0 - gain(of) / gain(last));
+    let gain = |of: &SearchResult| (of.before - of.best) as f64;
+    let missed = |of: &SearchResult, last: &SearchResult| 100.0 * (1.0 - gain(of) / gain(last));
     report.against(&samples("gain missed, of the longest search's", "%", &missed), "allowed: 10 %", 10.0);
-    let left = |of: &Found, _: &Found| 100.0 * (of.costs.total() as f64 - of.best as f64) / gain(of);
+    let left =
+        |of: &SearchResult, _: &SearchResult| 100.0 * (of.costs.total() as f64 - of.best as f64) / gain(of);
     report.add(&samples("gain that no order of moves reaches", "%", &left));
     report.add(&samples("moves", "", &|of, _| of.moves as f64));
-    let cost = |of: &Found, _: &Found| {
+    let cost = |of: &SearchResult, _: &SearchResult| {
         100.0 * (of.costs.replicas + of.costs.services + of.costs.distance) as f64 / gain(of)
     };
     report.add(&samples("what moves cost, of the gain", "%", &cost));
-    let ordered = |of: &Found, _: &Found| of.ordered.as_secs_f64() * 1e3;
+    let ordered = |of: &SearchResult, _: &SearchResult| of.ordered.as_secs_f64() * 1e3;
     report.against(&samples("time to order the moves", "ms", &ordered), "allowed: 1 s", 1e3);
 }
 

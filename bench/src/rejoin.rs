@@ -14,9 +14,9 @@ use codeco_protocol::api::{NodeView, ReplicaView};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
-use crate::stage::{self, Error, Looks, Shape, Stage};
+use crate::testbed::{self, Error, FleetShape, Polling, Testbed};
 
-const LOOKS: Looks = Looks { deadline: Duration::from_secs(120), pause: Duration::from_millis(20) };
+const POLLING: Polling = Polling { deadline: Duration::from_secs(120), pause: Duration::from_millis(20) };
 
 /// Options of `rejoin`.
 #[derive(Debug, clap::Args)]
@@ -45,7 +45,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
             figure.push(time.as_secs_f64() * 1_000.0);
         }
     }
-    rejoin.stage.stop()?;
+    rejoin.testbed.stop()?;
     let agents = options.clusters * options.nodes;
     let setting =
         format!("{} clusters of {} agents, hub away for {} s", options.clusters, options.nodes, options.away);
@@ -64,28 +64,28 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
 }
 
 /// The node and fencing token of each replica.
-type Picture = BTreeMap<String, String>;
+type ReplicaPlaces = BTreeMap<String, String>;
 
 struct Rejoin {
-    stage: Stage,
+    testbed: Testbed,
     agents: usize,
-    picture: Picture,
+    places: ReplicaPlaces,
 }
 
 impl Rejoin {
     fn start(options: &Options) -> Result<Self, Error> {
         let (clusters, nodes) = (options.clusters, options.nodes);
-        let shape = Shape { clusters, nodes, runtime: RuntimeKind::Simulated, agent_args: Vec::new() };
-        let stage = Stage::start(shape, LOOKS)?;
-        let agents = stage.fleet.agents().len();
-        stage.apply(&app("at-hub", agents))?;
-        stage.speak_to(Some(format!("https://{}", stage.fleet.agents()[0].api())))?;
-        stage.apply(&app("at-agent", agents))?;
-        stage.speak_to(None)?;
-        let mut rejoin = Self { stage, agents, picture: Picture::new() };
-        rejoin.picture = rejoin.stage.until("everything is there", || {
-            let picture = rejoin.picture()?;
-            let all = rejoin.nodes()? && rejoin.facts()? && picture.len() == 2 * agents;
+        let shape = FleetShape { clusters, nodes, runtime: RuntimeKind::Simulated, agent_args: Vec::new() };
+        let testbed = Testbed::start(shape, POLLING)?;
+        let agents = testbed.fleet.agents().len();
+        testbed.apply(&app("at-hub", agents))?;
+        testbed.use_server(Some(format!("https://{}", testbed.fleet.agents()[0].api())))?;
+        testbed.apply(&app("at-agent", agents))?;
+        testbed.use_server(None)?;
+        let mut rejoin = Self { testbed, agents, places: ReplicaPlaces::new() };
+        rejoin.places = rejoin.testbed.until("everything is there", || {
+            let picture = rejoin.replica_places()?;
+            let all = rejoin.has_all_nodes()? && rejoin.has_all_facts()? && picture.len() == 2 * agents;
             Ok(all.then_some(picture))
         })?;
         Ok(rejoin)
@@ -94,8 +94,8 @@ impl Rejoin {
     /// Returns the times until the new hub was ready, listed all nodes, listed all facts, and listed all
     /// replicas.
     fn trial(&mut self, away: Duration) -> Result<[Duration; 4], Error> {
-        self.stage.fleet.kill(None);
-        for entry in std::fs::read_dir(self.stage.fleet.hub_state())? {
+        self.testbed.fleet.kill(None);
+        for entry in std::fs::read_dir(self.testbed.fleet.hub_state())? {
             let entry = entry?;
             match entry.file_type()? {
                 _ if entry.file_name() == "ca" => {}
@@ -105,21 +105,21 @@ impl Rejoin {
         }
         std::thread::sleep(away);
         let began = Instant::now();
-        self.stage.fleet.start_hub()?;
-        self.stage.fleet.wait_hub()?;
+        self.testbed.fleet.start_hub()?;
+        self.testbed.fleet.wait_hub()?;
         let ready = began.elapsed();
-        self.stage.speak_to(None)?;
-        let after = |what, look: fn(&Self) -> Result<bool, Error>| {
-            self.stage.until(what, || Ok(look(self)?.then(|| began.elapsed())))
+        self.testbed.use_server(None)?;
+        let after = |what, check: fn(&Self) -> Result<bool, Error>| {
+            self.testbed.until(what, || Ok(check(self)?.then(|| began.elapsed())))
         };
-        let nodes = after("all nodes are listed", Self::nodes)?;
-        let facts = after("all facts are listed", Self::facts)?;
+        let nodes = after("all nodes are listed", Self::has_all_nodes)?;
+        let facts = after("all facts are listed", Self::has_all_facts)?;
         let full = after("all replicas are listed", |rejoin| {
-            let picture = rejoin.picture()?;
-            if picture.len() < rejoin.picture.len() {
+            let picture = rejoin.replica_places()?;
+            if picture.len() < rejoin.places.len() {
                 return Ok(false);
             }
-            let touched = |(replica, place): &(&String, &String)| rejoin.picture.get(*replica) != Some(place);
+            let touched = |(replica, place): &(&String, &String)| rejoin.places.get(*replica) != Some(place);
             match picture.iter().find(touched) {
                 None => Ok(true),
                 Some((replica, place)) => Err(format!("{replica} was touched: it is {place}").into()),
@@ -129,20 +129,20 @@ impl Rejoin {
     }
 
     /// Returns `true` if all nodes are listed as ready.
-    fn nodes(&self) -> Result<bool, Error> {
-        let nodes: Vec<NodeView> = self.stage.get(&["nodes"])?;
+    fn has_all_nodes(&self) -> Result<bool, Error> {
+        let nodes: Vec<NodeView> = self.testbed.get(&["nodes"])?;
         Ok(nodes.iter().filter(|node| node.ready).count() == self.agents)
     }
 
     /// Returns `true` if the host facts of all nodes are listed.
-    fn facts(&self) -> Result<bool, Error> {
-        let nodes: Vec<NodeView> = self.stage.get(&["nodes", "-l", "fact/kernel"])?;
+    fn has_all_facts(&self) -> Result<bool, Error> {
+        let nodes: Vec<NodeView> = self.testbed.get(&["nodes", "-l", "fact/kernel"])?;
         Ok(nodes.len() == self.agents)
     }
 
     /// Returns the node and fencing token of each ready replica.
-    fn picture(&self) -> Result<Picture, Error> {
-        let replicas: Vec<ReplicaView> = self.stage.get(&["replicas"])?;
+    fn replica_places(&self) -> Result<ReplicaPlaces, Error> {
+        let replicas: Vec<ReplicaView> = self.testbed.get(&["replicas"])?;
         let ready = replicas.into_iter().filter(|replica| replica.ready);
         Ok(ready
             .map(|r| {
@@ -163,5 +163,5 @@ fn app(name: &str, replicas: usize) -> serde_json::Value {
         "name": "work", "image": "work",
         "resources": {"requests": {"cpu": "10m", "memory": "1Mi"}},
     });
-    stage::app(name, &container, &serde_json::json!({"replicas": replicas}))
+    testbed::app(name, &container, &serde_json::json!({"replicas": replicas}))
 }

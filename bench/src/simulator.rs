@@ -2,7 +2,7 @@
 //! kind.
 
 use clap::Args;
-use codeco_simulations::fleet::{Pace, builtin_called, pace};
+use codeco_simulations::fleet::{SpeedReport, builtin_by_name, measure_speed};
 use codeco_simulations::peak_megabytes;
 
 use crate::bars::Bars;
@@ -25,7 +25,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
-    let scenario = builtin_called(SCENARIO).ok_or("the scenario is missing")??;
+    let scenario = builtin_by_name(SCENARIO).ok_or("the scenario is missing")??;
     let setting = format!("one thread, scenario {SCENARIO}, {} virtual seconds", options.seconds);
     let mut report = Report::new("simulator", seed, 1, &setting, bars);
     let mut sizes = options.nodes.clone();
@@ -42,14 +42,14 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
         scenario.users.requests_per_minute *= times;
         scenario.faults.per_minute *= times;
         scenario.faults.last_s = (options.seconds, options.seconds);
-        let played = pace(&scenario, seed)?;
+        let played = measure_speed(&scenario, seed)?;
         eprintln!("{nodes} nodes: done");
         add(&mut report, nodes, &played);
     }
     Ok(report)
 }
 
-fn add(report: &mut Report, nodes: usize, pace: &Pace) {
+fn add(report: &mut Report, nodes: usize, pace: &SpeedReport) {
     let case = format!("fleet × {nodes}");
     let samples = |metric, unit, value| Samples { case: case.clone(), metric, unit, values: vec![value] };
     let each = 1_000.0 * pace.churn.took_s / pace.churn.played_s;

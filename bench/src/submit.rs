@@ -13,12 +13,12 @@ use codeco_protocol::api::ReplicaView;
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
-use crate::stage::{self, Error, Looks, Shape, Stage};
+use crate::testbed::{self, Error, FleetShape, Polling, Testbed};
 
 /// Poll rarely: polling takes CPU from the fleet, and replicas report their own start times.
-const LOOKS: Looks = Looks { deadline: Duration::from_secs(120), pause: Duration::from_millis(500) };
+const POLLING: Polling = Polling { deadline: Duration::from_secs(120), pause: Duration::from_millis(500) };
 /// The bar, in replicas started per second.
-const PROMISED: f64 = 1_500.0;
+const TARGET_RATE: f64 = 1_500.0;
 
 /// Options of `submit`.
 #[derive(Debug, clap::Args)]
@@ -39,17 +39,21 @@ pub(crate) struct Options {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let shape =
-        Shape { clusters: 1, nodes: options.nodes, runtime: RuntimeKind::Simulated, agent_args: Vec::new() };
-    let stage = Stage::start(shape, LOOKS)?;
+    let shape = FleetShape {
+        clusters: 1,
+        nodes: options.nodes,
+        runtime: RuntimeKind::Simulated,
+        agent_args: Vec::new(),
+    };
+    let testbed = Testbed::start(shape, POLLING)?;
     let wanted = (options.apps * options.replicas) as usize;
-    let (mut started, mut told) = (Vec::new(), Vec::new());
+    let (mut started, mut seen_ready) = (Vec::new(), Vec::new());
     for round in 0..options.rounds {
-        let (seconds, known) = submit(&stage, options, round, wanted)?;
+        let (seconds, known) = submit(&testbed, options, round, wanted)?;
         started.push(seconds);
-        told.push(known);
+        seen_ready.push(known);
     }
-    stage.stop()?;
+    testbed.stop()?;
     let setting = format!("{} nodes, {} applications at once", options.nodes, options.apps);
     let mut report = Report::new("submit", seed, wanted as u64, &setting, bars);
     let row =
@@ -58,31 +62,32 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     report.against(
         &row("time for each until started", "us", started.iter().map(each).collect()),
         "allowed: 1500 per s",
-        1e6 / PROMISED,
+        1e6 / TARGET_RATE,
     );
     report.add(&row("started", "per s", started.iter().map(|seconds| wanted as f64 / seconds).collect()));
-    report.add(&row("all known to be ready", "s", told));
+    report.add(&row("all known to be ready", "s", seen_ready));
     Ok(report)
 }
 
 /// Returns the seconds until all replicas have started, and until a polling client sees them all ready.
-fn submit(stage: &Stage, options: &Options, round: u32, wanted: usize) -> Result<(f64, f64), Error> {
+fn submit(testbed: &Testbed, options: &Options, round: u32, wanted: usize) -> Result<(f64, f64), Error> {
     let name = |app: u32| format!("burst-{round}-{app}");
     let apps: Vec<_> = (0..options.apps).map(|number| app(&name(number), options.replicas)).collect();
     let (began, began_at) = (Instant::now(), wall_now());
-    stage.apply_all(&apps)?;
-    std::thread::sleep(LOOKS.pause);
-    let ready = stage.until("all replicas are ready", || {
-        let replicas: Vec<ReplicaView> = stage.get(&["replicas"])?;
+    testbed.apply_all(&apps)?;
+    std::thread::sleep(POLLING.pause);
+    let ready = testbed.until("all replicas are ready", || {
+        let replicas: Vec<ReplicaView> = testbed.get(&["replicas"])?;
         Ok((replicas.iter().filter(|replica| replica.ready).count() == wanted).then_some(replicas))
     })?;
     let known = began.elapsed().as_secs_f64();
     let last = ready.iter().map(|replica| replica.since).max().ok_or("there are no replicas")?;
     let apps: Vec<String> = (0..options.apps).map(|number| format!("app/{}", name(number))).collect();
     for app in &apps {
-        stage.codeco(&["delete", app])?;
+        testbed.codeco(&["delete", app])?;
     }
-    stage.until("all are gone", || Ok(stage.get::<ReplicaView>(&["replicas"])?.is_empty().then_some(())))?;
+    testbed
+        .until("all are gone", || Ok(testbed.get::<ReplicaView>(&["replicas"])?.is_empty().then_some(())))?;
     Ok((last.0.saturating_sub(began_at.0) as f64 / 1e3, known))
 }
 
@@ -90,5 +95,5 @@ fn app(name: &str, replicas: u32) -> serde_json::Value {
     let container = serde_json::json!({
         "name": "work", "command": ["work"], "resources": {"requests": {"cpu": "1m", "memory": "1Mi"}},
     });
-    stage::app(name, &container, &serde_json::json!({"replicas": replicas}))
+    testbed::app(name, &container, &serde_json::json!({"replicas": replicas}))
 }

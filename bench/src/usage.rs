@@ -1,6 +1,6 @@
 //! CPU and memory usage of a process, read from `/proc`.
 
-use crate::stage::Error;
+use crate::testbed::Error;
 
 /// Clock ticks per second in `/proc` CPU times; the same on every supported machine (proc(5)).
 const TICKS_PER_SECOND: f64 = 100.0;

@@ -8,17 +8,17 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use codeco_console::kubernetes::{Cluster, PlayedNode, Tools};
+use codeco_console::kubernetes::{Cluster, KwokNode, Tools};
 use codeco_console::local::RuntimeKind;
 use codeco_protocol::api::NodeView;
 use serde_json::{Value, json};
 
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
-use crate::stage::{Error, Looks, Shape, Stage};
+use crate::testbed::{Error, FleetShape, Polling, Testbed};
 use crate::usage::{Usage, usage};
 
-const LOOKS: Looks = Looks { deadline: Duration::from_secs(300), pause: Duration::from_millis(250) };
+const POLLING: Polling = Polling { deadline: Duration::from_secs(300), pause: Duration::from_millis(250) };
 /// Pods created per kubectl call.
 const BATCH: usize = 500;
 
@@ -64,7 +64,7 @@ fn pod(number: u32, nodes: u32) -> Value {
 }
 
 fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
-    let node = |number: u32| PlayedNode {
+    let node = |number: u32| KwokNode {
         name: format!("node-{number}"),
         labels: Vec::new(),
         cpu: "32".into(),
@@ -81,26 +81,30 @@ fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let tools = Tools::ready(&mut |what| eprintln!("{what}"))?;
+    let tools = Tools::find_or_build(&mut |what| eprintln!("{what}"))?;
     let folder = tempfile::tempdir()?;
     let cluster = Cluster::start(&tools, folder.path(), "watching")?;
     fill(&cluster, options)?;
     let arguments = vec!["--kubeconfig".into(), cluster.kubeconfig().into_os_string()];
-    let shape =
-        Shape { clusters: 1, nodes: options.agents, runtime: RuntimeKind::Kubernetes, agent_args: arguments };
-    let stage = Stage::start(shape, LOOKS)?;
-    stage.until("all agents are ready", || {
-        let nodes: Vec<NodeView> = stage.get(&["nodes"])?;
+    let shape = FleetShape {
+        clusters: 1,
+        nodes: options.agents,
+        runtime: RuntimeKind::Kubernetes,
+        agent_args: arguments,
+    };
+    let testbed = Testbed::start(shape, POLLING)?;
+    testbed.until("all agents are ready", || {
+        let nodes: Vec<NodeView> = testbed.get(&["nodes"])?;
         let ready = nodes.iter().filter(|node| node.ready).count();
         Ok((ready >= usize::try_from(options.agents)?).then_some(()))
     })?;
     let pids: Vec<u32> =
-        stage.fleet.agents().iter().filter_map(codeco_console::local::LocalAgent::pid).collect();
+        testbed.fleet.agents().iter().filter_map(codeco_console::local::LocalAgent::pid).collect();
     let mut figures = [Vec::new(), Vec::new(), Vec::new()];
     let mut next = 0;
     for _ in 0..options.rounds {
-        let look = || pids.iter().map(|pid| usage(*pid)).collect::<Result<Vec<Usage>, Error>>();
-        let (began, before, asked) = (Instant::now(), look()?, requests(&cluster.audit_log())?);
+        let sample = || pids.iter().map(|pid| usage(*pid)).collect::<Result<Vec<Usage>, Error>>();
+        let (began, before, asked) = (Instant::now(), sample()?, requests(&cluster.audit_log())?);
         while began.elapsed() < Duration::from_secs(options.seconds) {
             if options.pods > 0 {
                 let number = next % options.pods;
@@ -110,7 +114,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
             }
             std::thread::sleep(Duration::from_secs(1));
         }
-        let (seconds, after) = (began.elapsed().as_secs_f64(), look()?);
+        let (seconds, after) = (began.elapsed().as_secs_f64(), sample()?);
         #[allow(clippy::cast_precision_loss)]
         let (agents, asked) = (pids.len() as f64, (requests(&cluster.audit_log())? - asked) as f64);
         let sum = |of: fn(&Usage) -> f64, all: &[Usage]| all.iter().map(of).sum::<f64>();
@@ -119,7 +123,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         figures[1].push(time / agents / seconds * 1_000.0);
         figures[2].push(asked / agents / seconds * 60.0);
     }
-    stage.stop()?;
+    testbed.stop()?;
     let setting = format!("{} pods of others on {} nodes", options.pods, options.nodes);
     let mut report = Report::new("watching", seed, u64::from(options.pods), &setting, bars);
     let metrics = [("memory", "MiB"), ("processor", "ms/s"), ("requests to the API server", "per minute")];

@@ -79,7 +79,7 @@ impl Contexts {
         let content = match read_private(path, FILE_LEN_MAX) {
             Ok(content) => content,
             Err(error) if error.is_not_found() => return Ok(Self::default()),
-            Err(error) => return Err(of_file(&error)),
+            Err(error) => return Err(file_failure(&error)),
         };
         Self::parse(&content).map_err(|error| {
             let message = format!("{} is not a file of contexts: {error}", path.display());
@@ -102,7 +102,7 @@ impl Contexts {
                 Failure::new(ExitClass::Error, codes::CONTEXTS, message)
             })?;
         }
-        write_private(path, text.as_bytes()).map_err(|error| of_file(&error))
+        write_private(path, text.as_bytes()).map_err(|error| file_failure(&error))
     }
 
     /// Returns the context called `name`, or the current context.
@@ -121,7 +121,7 @@ impl Contexts {
     }
 }
 
-fn of_file(error: &FileError) -> Failure {
+fn file_failure(error: &FileError) -> Failure {
     Failure::new(ExitClass::Error, codes::CONTEXTS, error.to_string())
 }
 

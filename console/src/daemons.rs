@@ -136,9 +136,9 @@ fn helpers() -> Result<Helpers, String> {
 
 /// Runs `codeco guard`, `shim` or `give`. These helpers take raw arguments and must start before any thread
 /// does. Returns `None` for any other command.
-pub(crate) fn helper(arguments: &[OsString]) -> Option<ExitCode> {
-    let (word, rest) = arguments.split_first()?;
-    match word.to_str()? {
+pub(crate) fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
+    let (name, rest) = arguments.split_first()?;
+    match name.to_str()? {
         "shim" => Some(guard::shim(rest.to_vec())),
         "give" => Some(codeco_node_agent::give::run(rest)),
         "guard" => Some(match GuardOptions::parse(rest.to_vec()) {

@@ -24,10 +24,11 @@ pub(crate) enum ExitClass {
     InvalidManifest,
     /// A request or wait timed out.
     Timeout,
-    /// `plan --detailed-exitcode`: applying would change something. The process exits with 2, as terraform does.
+    /// `plan --detailed-exitcode`: applying would change something. The process exits with 2, as terraform
+    /// does.
     Changes,
     /// `doctor`: a check failed. The process exits with 1.
-    Ailing,
+    Unhealthy,
     /// The exit code of a command that `exec` has run.
     Status(u8),
 }
@@ -37,7 +38,7 @@ impl ExitClass {
     pub(crate) fn code(self) -> u8 {
         match self {
             Self::Done => 0,
-            Self::Error | Self::Ailing => 1,
+            Self::Error | Self::Unhealthy => 1,
             Self::Usage | Self::Changes => 2,
             Self::NotFound => 3,
             Self::Refused => 4,
@@ -50,8 +51,8 @@ impl ExitClass {
 
     /// Returns `true` if the class reports a result and not an error. Nothing is written to standard error
     /// then.
-    pub(crate) fn is_answer(self) -> bool {
-        matches!(self, Self::Done | Self::Changes | Self::Ailing | Self::Status(_))
+    pub(crate) fn is_silent(self) -> bool {
+        matches!(self, Self::Done | Self::Changes | Self::Unhealthy | Self::Status(_))
     }
 }
 
@@ -69,7 +70,13 @@ impl Failure {
         let (object, next, details) = (None, None, Vec::new());
         Self {
             class,
-            body: ErrorBody { code: code.word().to_owned(), message: message.into(), object, next, details },
+            body: ErrorBody {
+                code: code.as_str().to_owned(),
+                message: message.into(),
+                object,
+                next,
+                details,
+            },
         }
     }
 
@@ -110,13 +117,13 @@ impl Failure {
     }
 
     /// Builds the failure for an error response with the HTTP status `status`.
-    pub(crate) fn answered(status: u16, body: ErrorBody) -> Self {
+    pub(crate) fn from_response(status: u16, body: ErrorBody) -> Self {
         let class = match status {
             400 | 405 | 413 => ExitClass::Usage,
             401 | 403 => ExitClass::Refused,
             404 => ExitClass::NotFound,
             408 | 504 => ExitClass::Timeout,
-            422 if body.code == codes::INVALID_MANIFEST.word() => ExitClass::InvalidManifest,
+            422 if body.code == codes::INVALID_MANIFEST.as_str() => ExitClass::InvalidManifest,
             503 => ExitClass::Unreachable,
             _ => ExitClass::Error,
         };

@@ -105,7 +105,7 @@ pub fn main_after(prefix: &[&str]) -> ExitCode {
     let set = PREFIX.set(prefix.iter().map(OsString::from).collect());
     debug_assert!(set.is_ok(), "a process is one program");
     let arguments: Vec<OsString> = std::env::args_os().skip(1 + prefix.len()).collect();
-    if let Some(code) = daemons::helper(&arguments) {
+    if let Some(code) = daemons::run_helper(&arguments) {
         return code;
     }
     // The streams are not locked, because a command's threads may write to them too.
@@ -119,12 +119,12 @@ pub fn main_after(prefix: &[&str]) -> ExitCode {
         stderr: &mut stderr,
         paint,
     };
-    let arguments = std::iter::once(OsString::from(called())).chain(arguments);
+    let arguments = std::iter::once(OsString::from(invoked_name())).chain(arguments);
     ExitCode::from(run(arguments, session).code())
 }
 
 /// Returns the command name to show in the help.
-fn called() -> &'static str {
+fn invoked_name() -> &'static str {
     let path = std::env::args_os().next().map(PathBuf::from);
     // kubectl runs an executable of this name for `kubectl codeco`.
     let is_plugin = path.is_some_and(|path| path.file_stem().is_some_and(|name| name == "kubectl-codeco"));
@@ -135,7 +135,7 @@ fn called() -> &'static str {
 fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) -> ExitClass {
     let cli = match Cli::try_parse_from(arguments) {
         Ok(cli) => cli,
-        Err(error) => return told(&error, &mut session),
+        Err(error) => return print_clap_error(&error, &mut session),
     };
     session.context = cli.context.filter(|name| !name.is_empty());
     if let Some(path) = cli.contexts.filter(|path| !path.is_empty()) {
@@ -153,7 +153,7 @@ fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) 
         Command::Completion { shell } => completion(shell, &mut session),
     };
     let Err(failure) = result else { return ExitClass::Done };
-    if !failure.class.is_answer() {
+    if !failure.class.is_silent() {
         // If standard error is closed too, only the exit code reports the failure.
         let _ = session.stderr.write_all(failure.to_text().as_bytes());
     }
@@ -161,7 +161,7 @@ fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) 
 }
 
 /// Prints a clap error. Help and version output count as success; anything else is a usage error.
-fn told(error: &clap::Error, session: &mut Session<'_>) -> ExitClass {
+fn print_clap_error(error: &clap::Error, session: &mut Session<'_>) -> ExitClass {
     let text = if session.paint { error.render().ansi().to_string() } else { error.render().to_string() };
     if error.use_stderr() {
         let _ = session.stderr.write_all(text.as_bytes());

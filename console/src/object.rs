@@ -44,7 +44,7 @@ impl Kind {
     }
 
     /// Returns `true` if objects of this kind belong to a namespace.
-    pub(crate) fn namespaced(self) -> bool {
+    pub(crate) fn is_namespaced(self) -> bool {
         matches!(self, Self::App | Self::Replica | Self::Decision)
     }
 }
@@ -79,7 +79,7 @@ pub(crate) fn name_of(words: &[String], kind: Kind) -> Result<String, Failure> {
 }
 
 /// Parses a command-line argument. Invalid input is a usage error.
-pub(crate) fn checked<T: std::str::FromStr>(text: &str) -> Result<T, Failure>
+pub(crate) fn parse_arg<T: std::str::FromStr>(text: &str) -> Result<T, Failure>
 where
     T::Err: fmt::Display,
 {

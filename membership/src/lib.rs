@@ -1,4 +1,5 @@
-//! Membership: failure detection, signed facts, their spread by gossip, and network delays. No input or output.
+//! Membership: failure detection, signed facts, their spread by gossip, and network delays. No input or
+//! output.
 //!
 //! | module | concept |
 //! |---|---|
@@ -16,7 +17,7 @@ mod ring;
 pub mod spread;
 mod state;
 
-pub use ring::{MEMBERS_MAX, Ring, RingConfig, Shared};
+pub use ring::{MEMBERS_MAX, Ring, RingConfig, SharedTopology};
 pub use state::{OwnState, SealError, Sign, Signer, StateError, View, Views, verify};
 
 use codeco_protocol::gossip::{Probe, Rumor};
@@ -37,7 +38,7 @@ pub enum Liveness {
 
 /// The reason why a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Parting {
+pub enum DisconnectReason {
     /// The connection broke.
     Lost,
     /// One end no longer needs the connection.
@@ -50,7 +51,7 @@ pub enum Parting {
 #[derive(Debug, Clone, PartialEq)]
 pub enum MembershipInput {
     /// A member was discovered through another source.
-    Known(Identity),
+    Discovered(Identity),
     /// A connection to a member is up.
     Connected(Identity),
     /// A connection to a member has ended.
@@ -58,7 +59,7 @@ pub enum MembershipInput {
         /// The member.
         member: MemberId,
         /// The reason.
-        parting: Parting,
+        reason: DisconnectReason,
     },
     /// Dialling a member failed.
     DialFailed(MemberId),
@@ -93,7 +94,7 @@ pub enum MembershipOutput {
         probe: Probe,
     },
     /// Send a rumor to a member, reliably and in order.
-    Tell {
+    SendRumor {
         /// The member.
         to: MemberId,
         /// The rumor.
@@ -104,7 +105,7 @@ pub enum MembershipOutput {
     /// The connection to a member is not needed any more.
     Drop(MemberId),
     /// Close the connection to a member: it leads to an earlier life and gets no answers.
-    Outlived(MemberId),
+    CloseStale(MemberId),
     /// A member's liveness has changed.
     Changed {
         /// The member.

@@ -24,7 +24,7 @@ async fn log_of(runtime: &dyn Runtime, service: &str) -> String {
     }
 }
 
-async fn log_holds(runtime: &dyn Runtime, service: &str, text: &str) {
+async fn wait_for_log(runtime: &dyn Runtime, service: &str, text: &str) {
     within(async {
         while !log_of(runtime, service).await.contains(text) {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
@@ -42,7 +42,7 @@ async fn replica_started_runs_with_its_environment_writes_its_log_and_stops() {
         vec![("COLOUR".into(), "green".into()), ("CODECO_NODE".into(), "forged".into())];
     runtime.start(workload.clone()).await.unwrap();
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
-    log_holds(&runtime, "web", "to-stderr").await;
+    wait_for_log(&runtime, "web", "to-stderr").await;
 
     let log = log_of(&runtime, "web").await;
     let names: Vec<&str> =
@@ -120,13 +120,13 @@ async fn container_that_ignores_sigterm_is_killed_after_its_grace_and_not_before
     polite.spec.stop_grace = Micros::from_secs(3_600);
     runtime.start(stubborn).await.unwrap();
     runtime.start(polite).await.unwrap();
-    log_holds(&runtime, "stubborn", "armed").await;
-    log_holds(&runtime, "polite", "armed").await;
+    wait_for_log(&runtime, "stubborn", "armed").await;
+    wait_for_log(&runtime, "polite", "armed").await;
 
     let begun = std::time::Instant::now();
     runtime.stop(&replica("stubborn"), token(1)).await.unwrap();
     assert!(begun.elapsed() >= Micros::from_millis(400).to_duration(), "it had its grace");
-    log_holds(&runtime, "stubborn", "heard").await;
+    wait_for_log(&runtime, "stubborn", "heard").await;
     let killed = RuntimeEventKind::Exited { container: "main".into(), exit: Exit::Signal(9) };
     wait_for_kind(&mut events, &replica("stubborn"), &killed).await;
     // A container that obeys SIGTERM does not use up its one-hour grace period.
@@ -180,7 +180,7 @@ async fn log_of_a_chatty_container_stays_within_two_files_and_ends_with_the_newe
     let (runtime, mut events) = node.connect().await;
     runtime.start(script("chatty", "head -c 5000000 /dev/zero | tr '\\0' 'x'; echo the-end")).await.unwrap();
     assert_eq!(wait_for_end(&mut events, &replica("chatty")).await, RuntimeEventKind::Finished);
-    log_holds(&runtime, "chatty", "the-end").await;
+    wait_for_log(&runtime, "chatty", "the-end").await;
 
     let logs = std::fs::read_dir(node.folder.path().join("logs")).unwrap().next().unwrap().unwrap().path();
     let sizes: Vec<u64> =
@@ -241,13 +241,13 @@ async fn copy_that_may_run_once_leaves_a_reference_and_one_started_again_is_told
     runtime.extend_lease(boot_now() + Micros::from_secs(600)).await.unwrap();
     let mut workload = script("heir", TEXT);
     let reference = |text: &str| Reference::read(text.as_bytes()).unwrap();
-    workload.spec.hand_over(&Checkpoint { reference: reference("7"), fresh: true });
+    workload.spec.set_checkpoint(&Checkpoint { reference: reference("7"), fresh: true });
     workload.spec.partition = PartitionPolicy::Fence;
     workload.spec.restart = RestartPolicy::OnFailure;
     workload.spec.stop_grace = Micros::from_secs(60);
     runtime.start(workload).await.unwrap();
-    log_holds(&runtime, "heir", "told 7 true\ntold 7 false\narmed\n").await;
-    let left = async |attempt| runtime.left(&replica("heir"), token(attempt)).await;
+    wait_for_log(&runtime, "heir", "told 7 true\ntold 7 false\narmed\n").await;
+    let left = async |attempt| runtime.checkpoint(&replica("heir"), token(attempt)).await;
     assert_eq!(left(1).await, Ok(None), "what it has left before it was started again is gone");
     runtime.stop(&replica("heir"), token(1)).await.unwrap();
     assert_eq!(left(1).await, Ok(Some(reference("8"))));
@@ -264,9 +264,9 @@ async fn copy_that_is_killed_leaves_nothing_whatever_it_has_written() {
     let mut workload = script("heir", text);
     workload.spec.partition = PartitionPolicy::Fence;
     runtime.start(workload).await.unwrap();
-    log_holds(&runtime, "heir", "armed\n").await;
+    wait_for_log(&runtime, "heir", "armed\n").await;
     runtime.stop(&replica("heir"), token(1)).await.unwrap();
-    assert_eq!(runtime.left(&replica("heir"), token(1)).await, Ok(None));
+    assert_eq!(runtime.checkpoint(&replica("heir"), token(1)).await, Ok(None));
 }
 
 #[tokio::test]
@@ -286,9 +286,9 @@ async fn copy_leaves_its_reference_where_the_next_agent_looks_also_if_the_state_
     workload.spec.partition = PartitionPolicy::Fence;
     workload.spec.stop_grace = Micros::from_secs(60);
     runtime.start(workload).await.unwrap();
-    log_holds(&runtime, "heir", "armed\n").await;
+    wait_for_log(&runtime, "heir", "armed\n").await;
     runtime.stop(&replica("heir"), token(1)).await.unwrap();
-    let left = runtime.left(&replica("heir"), token(1)).await;
+    let left = runtime.checkpoint(&replica("heir"), token(1)).await;
     assert!(runtime.shutdown(true).await.unwrap());
     assert_eq!(left, Ok(Some(Reference::read(b"8").unwrap())));
 }

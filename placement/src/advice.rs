@@ -55,7 +55,7 @@ pub struct Advice {
 impl Advice {
     /// Returns the forecast for `node` at `now`.
     #[must_use]
-    pub fn of(&self, now: BootTime, node: NodeId) -> Outlook {
+    pub fn outlook(&self, now: BootTime, node: NodeId) -> Outlook {
         if !self.active || now >= self.until {
             return Outlook::Off;
         }
@@ -79,7 +79,7 @@ pub(super) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resourc
     if !sites.iter().any(asked) {
         return;
     }
-    let feasible = || candidates.iter().zip(sites).filter(|(candidate, _)| candidate.obstacle.is_none());
+    let feasible = || candidates.iter().zip(sites).filter(|(candidate, _)| candidate.filter_reason.is_none());
     let worst = feasible().fold(Peak { cpu: 0.0, memory: 0.0 }, |worst, (_, site)| match site.outlook {
         Outlook::Peak(peak) => Peak { cpu: worst.cpu.max(peak.cpu), memory: worst.memory.max(peak.memory) },
         Outlook::Off | Outlook::Unknown => worst,
@@ -88,14 +88,14 @@ pub(super) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resourc
     let of_feasible: Vec<f64> = candidates
         .iter()
         .zip(&values)
-        .filter(|(candidate, _)| candidate.obstacle.is_none())
+        .filter(|(candidate, _)| candidate.filter_reason.is_none())
         .map(|(_, value)| *value)
         .collect();
     #[allow(clippy::cast_precision_loss)]
     let mean = of_feasible.iter().sum::<f64>() / (of_feasible.len().max(1) as f64);
     let weight = weight(profile);
     for ((candidate, site), raw) in candidates.iter_mut().zip(sites).zip(values) {
-        if candidate.obstacle.is_some() {
+        if candidate.filter_reason.is_some() {
             continue;
         }
         let normalized = raw / mean.max(OVER_SCALE);
@@ -138,7 +138,7 @@ fn over_safety(site: &Site, wanted: &Resources, worst: Peak) -> f64 {
 /// Returns a candidate's total score without the advice part, so that bids of clusters with and without
 /// advice are comparable.
 #[must_use]
-pub fn without(candidate: &Candidate) -> f64 {
+pub fn total_without_advice(candidate: &Candidate) -> f64 {
     let advised = candidate.parts.iter().filter(|part| part.name == PART).map(|part| part.contribution);
     candidate.total - advised.sum::<f64>()
 }
@@ -183,7 +183,7 @@ mod tests {
         }
         let turned = ranking.candidates.iter().find(|c| c.name == "a").unwrap();
         assert!((turned.parts.last().unwrap().raw - 0.25).abs() < 1e-9, "0.95 + 0.1 - 0.8");
-        assert!(without(turned) < turned.total);
+        assert!(total_without_advice(turned) < turned.total);
     }
 
     #[test]
@@ -216,13 +216,13 @@ mod tests {
             peaks: [(node, Peak { cpu: 0.9, memory: 0.1 })].into(),
             until: BootTime(100),
         };
-        assert!(matches!(advice.of(BootTime(99), node), Outlook::Peak(_)));
-        assert_eq!(advice.of(BootTime(99), MemberId(2)), Outlook::Unknown);
-        assert_eq!(advice.of(BootTime(100), node), Outlook::Off);
+        assert!(matches!(advice.outlook(BootTime(99), node), Outlook::Peak(_)));
+        assert_eq!(advice.outlook(BootTime(99), MemberId(2)), Outlook::Unknown);
+        assert_eq!(advice.outlook(BootTime(100), node), Outlook::Off);
         advice.peaks.insert(node, Peak { cpu: f64::NAN, memory: 0.1 });
-        assert_eq!(advice.of(BootTime(99), node), Outlook::Unknown);
+        assert_eq!(advice.outlook(BootTime(99), node), Outlook::Unknown);
         advice.active = false;
-        assert_eq!(advice.of(BootTime(99), node), Outlook::Off);
+        assert_eq!(advice.outlook(BootTime(99), node), Outlook::Off);
     }
 
     proptest! {

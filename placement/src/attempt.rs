@@ -63,7 +63,7 @@ impl Stage {
     }
 
     /// Handles the node's reservation for `token`. Returns `true` if the Commit should be sent or resent.
-    pub fn reserved(&mut self, token: Token) -> bool {
+    pub fn on_reserved(&mut self, token: Token) -> bool {
         match *self {
             Stage::Reserving(p) if p.token == token => {
                 *self = Stage::Committing(p);
@@ -75,7 +75,7 @@ impl Stage {
     }
 
     /// Handles the node's confirmation that `token` is committed. Returns `true` if the stage changed.
-    pub fn committed(&mut self, token: Token) -> bool {
+    pub fn on_committed(&mut self, token: Token) -> bool {
         match *self {
             Stage::Committing(p) if p.token == token => {
                 *self = Stage::Held(p);
@@ -101,7 +101,7 @@ impl Stage {
 
     /// Handles the node's answer that it will never run `token`. Returns `true` if this ends the open
     /// attempt.
-    pub fn closed(&mut self, token: Token) -> bool {
+    pub fn on_closed(&mut self, token: Token) -> bool {
         let ends = self.placement().is_some_and(|p| p.token == token);
         if ends {
             *self = Stage::Idle;
@@ -111,7 +111,7 @@ impl Stage {
 
     /// Handles a node whose lease has been waited out. Returns `true` if this ends an attempt on that node
     /// (for replicas that need a lease).
-    pub fn waited_out(&mut self, node: NodeId) -> bool {
+    pub fn on_waited_out(&mut self, node: NodeId) -> bool {
         let ends = self.placement().is_some_and(|p| p.node == node);
         if ends {
             *self = Stage::Idle;
@@ -158,11 +158,11 @@ mod tests {
         let (first, second) = (placement(1, 1), placement(2, 2));
         assert!(stage.reserve(first));
         assert!(stage.reserve(second), "a mere reservation may be abandoned");
-        assert!(!stage.reserved(first.token), "and is never committed then");
-        assert!(stage.reserved(second.token));
+        assert!(!stage.on_reserved(first.token), "and is never committed then");
+        assert!(stage.on_reserved(second.token));
         assert!(!stage.reserve(placement(3, 1)), "the commit has left");
-        assert!(!stage.closed(first.token), "an older attempt proves nothing about this one");
-        assert!(stage.waited_out(second.node));
+        assert!(!stage.on_closed(first.token), "an older attempt proves nothing about this one");
+        assert!(stage.on_waited_out(second.node));
         assert!(stage.reserve(placement(3, 1)));
     }
 }

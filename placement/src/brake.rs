@@ -13,7 +13,7 @@
 use codeco_protocol::units::{BootTime, Micros};
 
 /// Minimum number of members for the brake to apply.
-pub const BRAKE_FROM: usize = 3;
+pub const BRAKE_MEMBERS_MIN: usize = 3;
 /// A member that has been missing this long while the brake was off is no longer counted, so that losses
 /// spread over a long time do not engage the brake.
 pub const BRAKE_WINDOW: Micros = Micros::from_secs(600);
@@ -24,14 +24,14 @@ pub struct Missing {
     /// Members that have been silent for too long.
     pub silent: usize,
     /// All counted members.
-    pub of: usize,
+    pub total: usize,
 }
 
 impl Missing {
     /// Returns `true` if more than half are missing and the group is large enough for the brake to apply.
     #[must_use]
-    pub fn is_most(self) -> bool {
-        self.of >= BRAKE_FROM && self.silent.saturating_mul(2) > self.of
+    pub fn is_majority(self) -> bool {
+        self.total >= BRAKE_MEMBERS_MIN && self.silent.saturating_mul(2) > self.total
     }
 }
 
@@ -47,15 +47,15 @@ pub enum BrakeChange {
 /// Suspends failover while most members are missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Brake {
-    engaged: Option<Engaged>,
+    engaged: Option<EngagedBrake>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Engaged {
+struct EngagedBrake {
     since: BootTime,
     missing: Missing,
     /// The time since which at most half of the members have been missing.
-    eased: Option<BootTime>,
+    recovering_since: Option<BootTime>,
 }
 
 impl Brake {
@@ -64,7 +64,7 @@ impl Brake {
     /// The brake engages only when a failover is `due` for one of them. It is released at once when no member
     /// is missing. Otherwise it is released after at most half have been missing for `settle`, because
     /// members do not all return at the same moment after a partition.
-    pub fn look(
+    pub fn update(
         &mut self,
         now: BootTime,
         missing: Missing,
@@ -72,18 +72,18 @@ impl Brake {
         settle: Micros,
     ) -> Option<BrakeChange> {
         let Some(engaged) = &mut self.engaged else {
-            if !(due && missing.is_most()) {
+            if !(due && missing.is_majority()) {
                 return None;
             }
-            self.engaged = Some(Engaged { since: now, missing, eased: None });
+            self.engaged = Some(EngagedBrake { since: now, missing, recovering_since: None });
             return Some(BrakeChange::Engaged);
         };
         engaged.missing = missing;
-        if missing.is_most() {
-            engaged.eased = None;
+        if missing.is_majority() {
+            engaged.recovering_since = None;
             return None;
         }
-        let eased = *engaged.eased.get_or_insert(now);
+        let eased = *engaged.recovering_since.get_or_insert(now);
         if missing.silent > 0 && now.since(eased) < settle {
             return None;
         }
@@ -110,37 +110,37 @@ impl Brake {
 }
 
 /// Maximum burst of steps, however long the limiter was idle.
-pub const PACE_BURST: u64 = 32;
+pub const STEP_BURST: u64 = 32;
 /// Time to earn one more step.
-pub const PACE_PERIOD: Micros = Micros::from_millis(125);
+pub const STEP_PERIOD: Micros = Micros::from_millis(125);
 
-/// Bounds the rate of destructive steps: [`PACE_BURST`] at once, then one every [`PACE_PERIOD`] (the generic cell rate
-/// algorithm, ITU-T I.371).
+/// Bounds the rate of destructive steps: [`STEP_BURST`] at once, then one every [`STEP_PERIOD`] (the generic
+/// cell rate algorithm, ITU-T I.371).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Pace {
+pub struct StepLimiter {
     /// The time at which the full burst is available again.
-    even: BootTime,
+    refilled_at: BootTime,
 }
 
-impl Pace {
+impl StepLimiter {
     /// Consumes one step. Returns `false` if none is available now.
-    pub fn step(&mut self, now: BootTime) -> bool {
-        self.take(now, PACE_BURST, PACE_PERIOD)
+    pub fn try_step(&mut self, now: BootTime) -> bool {
+        self.try_acquire(now, STEP_BURST, STEP_PERIOD)
     }
 
     /// Consumes one step under a limit of `per_second` steps in any second, half of which may come in a
     /// burst. At least two per second are allowed. Returns `false` if no step is available now.
-    pub fn step_within(&mut self, now: BootTime, per_second: u64) -> bool {
+    pub fn try_step_within(&mut self, now: BootTime, per_second: u64) -> bool {
         let burst = (per_second / 2).max(1);
-        self.take(now, burst, Micros(Micros::from_secs(1).0.div_ceil(per_second.max(2) - burst)))
+        self.try_acquire(now, burst, Micros(Micros::from_secs(1).0.div_ceil(per_second.max(2) - burst)))
     }
 
-    fn take(&mut self, now: BootTime, burst: u64, period: Micros) -> bool {
-        let even = self.even.max(now);
+    fn try_acquire(&mut self, now: BootTime, burst: u64, period: Micros) -> bool {
+        let even = self.refilled_at.max(now);
         if even.since(now).0 > period.0 * (burst - 1) {
             return false;
         }
-        self.even = even + period;
+        self.refilled_at = even + period;
         true
     }
 }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     fn missing(silent: usize, of: usize) -> Missing {
-        Missing { silent, of }
+        Missing { silent, total: of }
     }
 
     #[test]
@@ -170,40 +170,40 @@ mod tests {
             (2, 4, false),
             (3, 4, true),
         ] {
-            let change = Brake::default().look(at(1), missing(silent, of), true, SETTLE);
+            let change = Brake::default().update(at(1), missing(silent, of), true, SETTLE);
             assert_eq!(change == Some(BrakeChange::Engaged), engages, "{silent} of {of}");
         }
-        assert_eq!(Brake::default().look(at(1), missing(3, 4), false, SETTLE), None, "nothing is due");
+        assert_eq!(Brake::default().update(at(1), missing(3, 4), false, SETTLE), None, "nothing is due");
     }
 
     #[test]
     fn brake_ends_once_enough_have_been_there_for_a_while() {
         let mut brake = Brake::default();
-        brake.look(at(1), missing(3, 4), true, SETTLE);
-        assert_eq!(brake.look(at(100), missing(3, 4), true, SETTLE), None, "time alone does not end it");
-        assert_eq!(brake.look(at(101), missing(2, 4), true, SETTLE), None, "half is there, but only just");
-        assert_eq!(brake.look(at(103), missing(3, 4), true, SETTLE), None, "and gone again");
-        assert_eq!(brake.look(at(104), missing(2, 4), true, SETTLE), None, "counted anew");
-        assert_eq!(brake.look(at(106), missing(1, 4), true, SETTLE), None);
-        assert_eq!(brake.look(at(107), missing(1, 4), true, SETTLE), Some(BrakeChange::Released));
+        brake.update(at(1), missing(3, 4), true, SETTLE);
+        assert_eq!(brake.update(at(100), missing(3, 4), true, SETTLE), None, "time alone does not end it");
+        assert_eq!(brake.update(at(101), missing(2, 4), true, SETTLE), None, "half is there, but only just");
+        assert_eq!(brake.update(at(103), missing(3, 4), true, SETTLE), None, "and gone again");
+        assert_eq!(brake.update(at(104), missing(2, 4), true, SETTLE), None, "counted anew");
+        assert_eq!(brake.update(at(106), missing(1, 4), true, SETTLE), None);
+        assert_eq!(brake.update(at(107), missing(1, 4), true, SETTLE), Some(BrakeChange::Released));
         assert!(!brake.is_engaged() && !brake.release());
     }
 
     #[test]
     fn brake_ends_at_once_when_nobody_is_missing_any_more() {
         let mut brake = Brake::default();
-        brake.look(at(1), missing(3, 4), true, SETTLE);
-        assert_eq!(brake.look(at(2), missing(1, 4), true, SETTLE), None);
-        assert_eq!(brake.look(at(2), missing(0, 4), true, SETTLE), Some(BrakeChange::Released));
+        brake.update(at(1), missing(3, 4), true, SETTLE);
+        assert_eq!(brake.update(at(2), missing(1, 4), true, SETTLE), None);
+        assert_eq!(brake.update(at(2), missing(0, 4), true, SETTLE), Some(BrakeChange::Released));
     }
 
     #[test]
     fn pace_within_a_second_is_never_passed_whenever_steps_are_wanted() {
         for per_second in [2, 3, 10, 101, 1_000] {
             let mut rng = fastrand::Rng::with_seed(per_second);
-            let (mut pace, mut taken, mut now) = (Pace::default(), Vec::new(), at(1));
+            let (mut pace, mut taken, mut now) = (StepLimiter::default(), Vec::new(), at(1));
             for _ in 0..20_000 {
-                if pace.step_within(now, per_second) {
+                if pace.try_step_within(now, per_second) {
                     taken.push(now);
                 }
                 now = now + Micros(rng.u64(0..2_000_000 / per_second));
@@ -217,8 +217,8 @@ mod tests {
 
     #[test]
     fn pace_allows_a_burst_and_then_one_step_each_period() {
-        let mut pace = Pace::default();
-        let steps = |pace: &mut Pace, now| (0..1_000).take_while(|_| pace.step(now)).count();
+        let mut pace = StepLimiter::default();
+        let steps = |pace: &mut StepLimiter, now| (0..1_000).take_while(|_| pace.try_step(now)).count();
         assert_eq!(steps(&mut pace, at(100)), 32);
         assert_eq!(steps(&mut pace, at(101)), 8);
         assert_eq!(steps(&mut pace, at(1_000)), 32, "what was not used is not saved up beyond a burst");

@@ -1,4 +1,5 @@
-//! A home's inputs, derived from gossip: clusters as their leads report them, possible keepers, and other homes.
+//! A home's inputs, derived from gossip: clusters as their leads report them, possible keepers, and other
+//! homes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +8,10 @@ use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
-use crate::home::{Claim, ClusterFacts, Others};
+use crate::home::{Claim, ClusterFacts, PeerOverview};
 
 /// A member's knowledge of its connections to other members.
-pub trait Reach {
+pub trait PeerConnectivity {
     /// Returns `true` if control messages can be sent to `other` now.
     fn has_session(&self, other: &Identity) -> bool;
     /// Returns the assumed liveness of a member.
@@ -24,9 +25,14 @@ pub trait Reach {
 /// Returns the clusters sorted by name, each as described by its lead with the highest term. A description is
 /// valid only from a member of that cluster, and only under that member's own term.
 #[must_use]
-pub fn clusters_of(views: &Views, own: &View, reach: &impl Reach, now: BootTime) -> Vec<ClusterFacts> {
+pub fn clusters_of(
+    views: &Views,
+    own: &View,
+    reach: &impl PeerConnectivity,
+    now: BootTime,
+) -> Vec<ClusterFacts> {
     let mut clusters: BTreeMap<ClusterName, ClusterFacts> = BTreeMap::new();
-    for view in views.speakers().chain(std::iter::once(own)) {
+    for view in views.cluster_publishers().chain(std::iter::once(own)) {
         let Some(fact) = view.cluster() else { continue };
         let lead = view.identity.id;
         if view.identity.cluster() != Some(&fact.cluster) || fact.term.owner != lead {
@@ -62,7 +68,7 @@ pub fn clusters_of(views: &Views, own: &View, reach: &impl Reach, now: BootTime)
 pub fn keepers_of<'a>(
     own: &Identity,
     reached: impl Iterator<Item = &'a Identity>,
-    reach: &impl Reach,
+    reach: &impl PeerConnectivity,
 ) -> Vec<MemberId> {
     let mut found: Vec<(bool, MemberId)> = reached
         .filter(|identity| reach.has_session(identity))
@@ -74,8 +80,13 @@ pub fn keepers_of<'a>(
 
 /// Like `others`, but computed from the given views of `own`.
 #[must_use]
-pub fn others_of(own: &Identity, views: &Views, forgotten: BTreeSet<MemberId>, reach: &impl Reach) -> Others {
-    let mut others = Others { forgotten, ..Others::default() };
+pub fn others_of(
+    own: &Identity,
+    views: &Views,
+    forgotten: BTreeSet<MemberId>,
+    reach: &impl PeerConnectivity,
+) -> PeerOverview {
+    let mut others = PeerOverview { forgotten, ..PeerOverview::default() };
     for view in views.iter() {
         let id = view.identity.id;
         if !matches!(reach.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
@@ -84,7 +95,7 @@ pub fn others_of(own: &Identity, views: &Views, forgotten: BTreeSet<MemberId>, r
         others.alive.insert(id);
         others.hubs.extend(view.identity.is_hub().then_some(id));
         for app in view.apps() {
-            others.keep.entry(app.uid).or_default().push((id, app.epoch));
+            others.holders.entry(app.uid).or_default().push((id, app.epoch));
             if app.epoch.owner == id {
                 let (namespace, name) = (app.namespace.clone(), app.name.clone());
                 others.claims.push(Claim {

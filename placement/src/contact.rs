@@ -18,18 +18,18 @@ const OUTSTANDING_MAX: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClusterContact {
     outstanding: VecDeque<(u64, BootTime)>,
-    asked: Option<BootTime>,
-    next: BootTime,
+    last_answered_request: Option<BootTime>,
+    next_request: BootTime,
 }
 
 impl ClusterContact {
     /// Records a request sent now and schedules the next one after `pause`. Returns `false` if no request is
     /// due.
-    pub fn ask(&mut self, now: BootTime, nonce: u64, pause: Micros) -> bool {
-        if self.next > now {
+    pub fn try_request(&mut self, now: BootTime, nonce: u64, pause: Micros) -> bool {
+        if self.next_request > now {
             return false;
         }
-        self.next = now + pause;
+        self.next_request = now + pause;
         if self.outstanding.len() == OUTSTANDING_MAX {
             self.outstanding.pop_front();
         }
@@ -38,20 +38,20 @@ impl ClusterContact {
     }
 
     /// Handles an answer. Returns `false` if it matches no outstanding request.
-    pub fn answered(&mut self, nonce: u64) -> bool {
+    pub fn on_answer(&mut self, nonce: u64) -> bool {
         let Some(at) = self.outstanding.iter().position(|(n, _)| *n == nonce) else { return false };
         let (_, asked) = self.outstanding[at];
         self.outstanding.drain(..=at);
-        self.asked = self.asked.max(Some(asked));
+        self.last_answered_request = self.last_answered_request.max(Some(asked));
         true
     }
 
     /// Handles any other message from the home. If the last request has been unanswered for at least
     /// `patience`, it or its answer was lost on a path that now works again, so the next request is due at
     /// once.
-    pub fn spoke(&mut self, now: BootTime, patience: Micros) {
+    pub fn on_other_message(&mut self, now: BootTime, patience: Micros) {
         if self.outstanding.back().is_some_and(|(_, asked)| now.since(*asked) >= patience) {
-            self.next = self.next.min(now);
+            self.next_request = self.next_request.min(now);
         }
     }
 
@@ -59,13 +59,13 @@ impl ClusterContact {
     /// answered.
     #[must_use]
     pub fn until(&self, limit: Micros) -> Option<BootTime> {
-        self.asked.map(|asked| asked + limit)
+        self.last_answered_request.map(|asked| asked + limit)
     }
 }
 
 /// Safety margins that the home adds to a cluster's time limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Patience {
+pub struct ContactMargins {
     /// Bound on the difference in rate of two clocks, in parts per million.
     pub drift_ppm: u64,
     /// Bound on delays of scheduling and of the guard.
@@ -77,7 +77,7 @@ pub struct Patience {
 pub struct HomeContact {
     /// The time of the last message to or from the cluster. Counting from the later of the two is always
     /// safe.
-    last_sign: BootTime,
+    last_contact: BootTime,
     allowance: Micros,
 }
 
@@ -86,34 +86,34 @@ impl HomeContact {
     /// that needs `allowance`.
     #[must_use]
     pub fn assumed(now: BootTime, allowance: Micros) -> Self {
-        Self { last_sign: now, allowance }
+        Self { last_contact: now, allowance }
     }
 
     /// Records an answer sent now, to a lead that may need `allowance` after its timer expires to stop its
     /// copies.
-    pub fn answered(&mut self, now: BootTime, allowance: Micros) {
-        self.heard(now);
+    pub fn on_answer_sent(&mut self, now: BootTime, allowance: Micros) {
+        self.on_message(now);
         self.allowance = self.allowance.max(allowance);
     }
 
     /// Records any message from the cluster other than a contact request.
-    pub fn heard(&mut self, now: BootTime) {
-        self.last_sign = self.last_sign.max(now);
+    pub fn on_message(&mut self, now: BootTime) {
+        self.last_contact = self.last_contact.max(now);
     }
 
     /// Returns the time from which a copy that needs `grace` to stop has certainly stopped in that cluster.
     #[must_use]
-    pub fn ended_at(&self, limit: Micros, grace: Micros, patience: Patience) -> BootTime {
-        let drift = limit.0.saturating_mul(patience.drift_ppm).div_ceil(1_000_000);
-        let wait = [drift, self.allowance.0, grace.0, patience.margin.0];
-        self.last_sign + Micros(wait.into_iter().fold(limit.0, u64::saturating_add))
+    pub fn ended_at(&self, limit: Micros, grace: Micros, margins: ContactMargins) -> BootTime {
+        let drift = limit.0.saturating_mul(margins.drift_ppm).div_ceil(1_000_000);
+        let wait = [drift, self.allowance.0, grace.0, margins.margin.0];
+        self.last_contact + Micros(wait.into_iter().fold(limit.0, u64::saturating_add))
     }
 
     /// Returns the time at which the cluster will have been silent for `limit`. Its copies may still be
     /// running then.
     #[must_use]
     pub fn silent_at(&self, limit: Micros) -> BootTime {
-        self.last_sign + limit
+        self.last_contact + limit
     }
 }
 
@@ -122,43 +122,43 @@ mod tests {
     use super::*;
 
     const LIMIT: Micros = Micros::from_secs(20);
-    const PATIENCE: Patience = Patience { drift_ppm: 10_000, margin: Micros::from_secs(1) };
+    const MARGINS: ContactMargins = ContactMargins { drift_ppm: 10_000, margin: Micros::from_secs(1) };
 
     #[test]
     fn right_of_a_cluster_ends_before_the_home_gives_it_away_however_late_the_answer_arrives() {
         let mut cluster = ClusterContact::default();
-        assert!(cluster.ask(BootTime(1_000), 1, Micros::from_secs(1)));
+        assert!(cluster.try_request(BootTime(1_000), 1, Micros::from_secs(1)));
         let mut home = HomeContact::assumed(BootTime(0), Micros::from_secs(5));
-        home.answered(BootTime(9_000_000), Micros::from_secs(2));
-        assert!(cluster.answered(1));
+        home.on_answer_sent(BootTime(9_000_000), Micros::from_secs(2));
+        assert!(cluster.on_answer(1));
         let slow = cluster.until(LIMIT).unwrap();
         let (grace, allowance) = (Micros::from_secs(3), Micros::from_secs(5));
-        assert!(slow + grace + allowance < home.ended_at(LIMIT, grace, PATIENCE));
+        assert!(slow + grace + allowance < home.ended_at(LIMIT, grace, MARGINS));
     }
 
     #[test]
     fn home_that_speaks_and_has_not_answered_is_asked_at_once_and_not_with_each_word() {
         let (pause, patience) = (Micros::from_secs(1), Micros::from_millis(100));
         let mut cluster = ClusterContact::default();
-        assert!(cluster.ask(BootTime(0), 1, pause));
-        cluster.spoke(BootTime(50_000), patience);
-        assert!(!cluster.ask(BootTime(50_000), 2, pause), "the answer may be on its way");
-        cluster.spoke(BootTime(200_000), patience);
-        assert!(cluster.ask(BootTime(200_000), 2, pause));
-        cluster.spoke(BootTime(200_001), patience);
-        assert!(!cluster.ask(BootTime(200_001), 3, pause));
-        assert!(cluster.answered(2));
-        cluster.spoke(BootTime(900_000), patience);
-        assert!(!cluster.ask(BootTime(900_000), 3, pause), "all is answered");
+        assert!(cluster.try_request(BootTime(0), 1, pause));
+        cluster.on_other_message(BootTime(50_000), patience);
+        assert!(!cluster.try_request(BootTime(50_000), 2, pause), "the answer may be on its way");
+        cluster.on_other_message(BootTime(200_000), patience);
+        assert!(cluster.try_request(BootTime(200_000), 2, pause));
+        cluster.on_other_message(BootTime(200_001), patience);
+        assert!(!cluster.try_request(BootTime(200_001), 3, pause));
+        assert!(cluster.on_answer(2));
+        cluster.on_other_message(BootTime(900_000), patience);
+        assert!(!cluster.try_request(BootTime(900_000), 3, pause), "all is answered");
     }
 
     #[test]
     fn answer_to_nothing_asked_or_to_an_overtaken_question_extends_nothing() {
         let mut cluster = ClusterContact::default();
         assert_eq!(cluster.until(LIMIT), None, "never heard is not heard just now");
-        cluster.ask(BootTime(1), 1, Micros(1));
-        cluster.ask(BootTime(5), 2, Micros(1));
-        assert!(!cluster.answered(3) && cluster.answered(2) && !cluster.answered(1));
+        cluster.try_request(BootTime(1), 1, Micros(1));
+        cluster.try_request(BootTime(5), 2, Micros(1));
+        assert!(!cluster.on_answer(3) && cluster.on_answer(2) && !cluster.on_answer(1));
         assert_eq!(cluster.until(LIMIT), Some(BootTime(5) + LIMIT));
     }
 }

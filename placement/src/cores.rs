@@ -15,7 +15,7 @@ use super::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
 
 /// One output of a core, classified by how the shell handles it.
 #[derive(Debug)]
-pub enum Sorted<R, O> {
+pub enum ClassifiedOutput<R, O> {
     /// A record that must be on disk before any later output is carried out.
     Journal(R),
     /// A message to another member.
@@ -52,7 +52,7 @@ pub trait Core: Sized + Send + 'static {
     /// Returns the current state as a compacted journal.
     fn snapshot(&self) -> Vec<Self::Record>;
     /// Classifies an output.
-    fn sort(output: Self::Output) -> Sorted<Self::Record, Self::Output>;
+    fn classify(output: Self::Output) -> ClassifiedOutput<Self::Record, Self::Output>;
 }
 
 // Kinds of records. Append only; never reuse a number.
@@ -100,11 +100,11 @@ impl Core for Ledger {
         Ledger::snapshot(self)
     }
 
-    fn sort(output: LedgerOutput) -> Sorted<LedgerRecord, LedgerOutput> {
+    fn classify(output: LedgerOutput) -> ClassifiedOutput<LedgerRecord, LedgerOutput> {
         match output {
-            LedgerOutput::Journal(record) => Sorted::Journal(record),
-            LedgerOutput::Send { to, message } => Sorted::Send(to, message),
-            other => Sorted::Other(other),
+            LedgerOutput::Journal(record) => ClassifiedOutput::Journal(record),
+            LedgerOutput::Send { to, message } => ClassifiedOutput::Send(to, message),
+            other => ClassifiedOutput::Other(other),
         }
     }
 }
@@ -139,11 +139,11 @@ impl Core for Elector {
         Elector::snapshot(self)
     }
 
-    fn sort(output: ElectorOutput) -> Sorted<ElectionRecord, ElectorOutput> {
+    fn classify(output: ElectorOutput) -> ClassifiedOutput<ElectionRecord, ElectorOutput> {
         match output {
-            ElectorOutput::Journal(record) => Sorted::Journal(record),
-            ElectorOutput::Send { to, message } => Sorted::Send(to, message),
-            other => Sorted::Other(other),
+            ElectorOutput::Journal(record) => ClassifiedOutput::Journal(record),
+            ElectorOutput::Send { to, message } => ClassifiedOutput::Send(to, message),
+            other => ClassifiedOutput::Other(other),
         }
     }
 }
@@ -163,8 +163,8 @@ impl Core for Home {
     }
 
     fn message(from: &Identity, message: ControlMessage) -> Option<HomeInput> {
-        if message.is_about_a_copy() {
-            return Some(HomeInput::Copy { from: from.id, message });
+        if message.is_backup_message() {
+            return Some(HomeInput::Backup { from: from.id, message });
         }
         let cluster = from.cluster()?.clone();
         (message.addressee() == Addressee::Home).then_some(HomeInput::Message {
@@ -186,11 +186,11 @@ impl Core for Home {
         Home::snapshot(self)
     }
 
-    fn sort(output: HomeOutput) -> Sorted<HomeRecord, HomeOutput> {
+    fn classify(output: HomeOutput) -> ClassifiedOutput<HomeRecord, HomeOutput> {
         match output {
-            HomeOutput::Journal(record) => Sorted::Journal(record),
-            HomeOutput::Send { to, message } => Sorted::Send(to, message),
-            other => Sorted::Other(other),
+            HomeOutput::Journal(record) => ClassifiedOutput::Journal(record),
+            HomeOutput::Send { to, message } => ClassifiedOutput::Send(to, message),
+            other => ClassifiedOutput::Other(other),
         }
     }
 }

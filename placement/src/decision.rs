@@ -1,7 +1,7 @@
 //! Decision records: the choice made for a replica, the candidates and the reasons. They are plain data, so a
 //! decision can be explained and replayed.
 
-use codeco_protocol::demands::{Apart, Level as Declared, PlaceRules, Priority};
+use codeco_protocol::demands::{Level as Declared, PlaceRules, Priority, SpreadPreference};
 use codeco_protocol::ids::{AppName, Namespace, ReplicaId};
 use codeco_protocol::messages::{AppContext, Profile, watts};
 use codeco_protocol::resources::Resources;
@@ -50,36 +50,38 @@ pub struct Decision {
 /// Describes the effects of an application's intents on a decision: one sentence for each intent that has an
 /// effect.
 #[must_use]
-pub fn intents_told(context: &AppContext, rules: &PlaceRules) -> Vec<String> {
+pub fn describe_intents(context: &AppContext, rules: &PlaceRules) -> Vec<String> {
     let demands = &context.demands;
-    let mut told = Vec::new();
+    let mut sentences = Vec::new();
     match demands.priority {
         Priority::BestEffort => {}
-        Priority::Silver => told.push("qosClass Silver: placed before BestEffort, after Gold".to_owned()),
-        Priority::Gold => told.push("qosClass Gold: placed before Silver and BestEffort".to_owned()),
+        Priority::Silver => {
+            sentences.push("qosClass Silver: placed before BestEffort, after Gold".to_owned())
+        }
+        Priority::Gold => sentences.push("qosClass Gold: placed before Silver and BestEffort".to_owned()),
     }
     for (field, level) in [("securityClass", demands.security), ("complianceClass", demands.compliance)] {
         if level > Declared::Low {
-            told.push(format!("{field} {level}: only nodes that declare {level} or more"));
+            sentences.push(format!("{field} {level}: only nodes that declare {level} or more"));
         }
     }
     match demands.apart {
-        Apart::Profile => {}
-        Apart::Nodes => told.push(format!(
+        SpreadPreference::Profile => {}
+        SpreadPreference::Nodes => sentences.push(format!(
             "appFailureTolerance Medium: the part spread weighs {APART_WEIGHT} among the nodes of a cluster"
         )),
-        Apart::Clusters => told.push(format!(
+        SpreadPreference::Clusters => sentences.push(format!(
             "appFailureTolerance High: the part spread weighs {APART_WEIGHT} among clusters and among nodes"
         )),
     }
     if let (Some(percent), Some(most)) = (demands.energy_limit_percent, rules.power_max) {
-        told.push(format!(
+        sentences.push(format!(
             "appEnergyLimit {percent} %: this copy's part, by the processor it asks for, is {}",
             watts(most)
         ));
     }
     if !rules.regions.is_empty() {
-        told.push(format!("residency: only in {}", rules.regions.join(", ")));
+        sentences.push(format!("residency: only in {}", rules.regions.join(", ")));
     }
     let limits = [
         ("node", rules.spread.per_node),
@@ -88,11 +90,11 @@ pub fn intents_told(context: &AppContext, rules: &PlaceRules) -> Vec<String> {
     ];
     for (place, most) in limits {
         if let Some(most) = most {
-            told.push(format!("spread: at most {most} in one {place}"));
+            sentences.push(format!("spread: at most {most} in one {place}"));
         }
     }
     if rules.uplink.0 > 0 {
-        told.push(format!("ASSURED channels: {} of the cluster's uplink are reserved", rules.uplink));
+        sentences.push(format!("ASSURED channels: {} of the cluster's uplink are reserved", rules.uplink));
     }
-    told
+    sentences
 }

@@ -19,7 +19,7 @@ impl Delay {
     /// The delay between two replicas on the same node.
     pub const NONE: Self = Self { one_way: Micros(0), estimated: false };
 
-    fn of(round_trip: Micros, estimated: bool) -> Self {
+    fn from_round_trip(round_trip: Micros, estimated: bool) -> Self {
         Self { one_way: Micros(round_trip.0 / 2), estimated }
     }
 
@@ -38,7 +38,7 @@ impl Delay {
         };
         let measured = measured(facts, there).or_else(|| measured(others, here));
         measured
-            .map(|round_trip| Self::of(round_trip, false))
+            .map(|round_trip| Self::from_round_trip(round_trip, false))
             .or_else(|| Self::estimated(facts.and_then(|f| f.coordinate), others.and_then(|f| f.coordinate)))
     }
 
@@ -46,7 +46,7 @@ impl Delay {
     #[must_use]
     pub fn estimated(here: Option<Coordinate>, there: Option<Coordinate>) -> Option<Self> {
         let estimate = here?.estimate(&there?)?;
-        Some(Self::of(estimate.round_trip, true))
+        Some(Self::from_round_trip(estimate.round_trip, true))
     }
 
     /// Estimates the delay via a third member that has measured its round trip to both ends. The real path

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use codeco_protocol::messages::{Obstacle, Shortage, watts};
+use codeco_protocol::messages::{FilterReason, Shortage, watts};
 use codeco_protocol::resources::{PODS, Resources};
 use codeco_protocol::units::{Bytes, MilliCpu};
 
@@ -28,7 +28,7 @@ pub fn shortages(wanted: &Resources, free: &Resources) -> Vec<Shortage> {
 
 /// Formats an amount of a resource in its unit.
 #[must_use]
-pub fn amount(resource: &str, value: u64) -> String {
+pub fn format_amount(resource: &str, value: u64) -> String {
     match resource {
         "cpu" => MilliCpu(value).to_string(),
         "memory" => Bytes(value).to_string(),
@@ -40,16 +40,16 @@ pub fn amount(resource: &str, value: u64) -> String {
 /// `found` lists the nodes of all clusters that were asked (`cluster/node`, or just the cluster if its nodes
 /// are unknown), each with its filter reason.
 #[must_use]
-pub fn sentence(wanted: &Resources, found: &[(String, Obstacle)]) -> String {
+pub fn explain(wanted: &Resources, found: &[(String, FilterReason)]) -> String {
     if found.is_empty() {
         return "there is no node".into();
     }
-    let mut kinds: BTreeMap<String, Vec<&(String, Obstacle)>> = BTreeMap::new();
+    let mut kinds: BTreeMap<String, Vec<&(String, FilterReason)>> = BTreeMap::new();
     for one in found {
         kinds.entry(kind(&one.1)).or_default().push(one);
     }
     let mut parts: Vec<(usize, String)> =
-        kinds.values().map(|list| (list.len(), told(wanted, list))).collect();
+        kinds.values().map(|list| (list.len(), describe_group(wanted, list))).collect();
     parts.sort_by(|a, b| b.0.cmp(&a.0).then_with(|| a.1.cmp(&b.1)));
     let parts: Vec<String> = parts.into_iter().map(|(_, text)| text).collect();
     let nodes = found.len();
@@ -66,7 +66,7 @@ pub fn sentence(wanted: &Resources, found: &[(String, Obstacle)]) -> String {
 /// Returns the kinds of filter reasons without their figures, so the result stays the same while only the
 /// figures change.
 #[must_use]
-pub fn kinds(found: &[(String, Obstacle)]) -> String {
+pub fn reason_kinds(found: &[(String, FilterReason)]) -> String {
     let mut kinds: Vec<String> = found.iter().map(|(_, obstacle)| kind(obstacle)).collect();
     kinds.sort();
     kinds.dedup();
@@ -74,60 +74,64 @@ pub fn kinds(found: &[(String, Obstacle)]) -> String {
 }
 
 /// Returns the key by which filter reasons are grouped for counting.
-fn kind(obstacle: &Obstacle) -> String {
+fn kind(obstacle: &FilterReason) -> String {
     match obstacle {
-        Obstacle::Silent(_) => "silent".into(),
-        Obstacle::Short(list) => format!("short {}", list.first().map_or("", |s| &s.resource)),
-        Obstacle::Level { field, wanted, .. } => format!("{field} {wanted}"),
-        Obstacle::Spread { most, place, .. } => format!("spread {place} {most}"),
-        Obstacle::Power { draws, .. } => format!("power known: {}", draws.is_some()),
-        Obstacle::Delay { channel, delay, .. } => format!("delay of {channel} known: {}", delay.is_some()),
-        Obstacle::Link { link, free, .. } => format!("{link} declared: {}", free.is_some()),
-        Obstacle::Region { allowed, .. } => format!("region {}", allowed.join(",")),
+        FilterReason::Silent(_) => "silent".into(),
+        FilterReason::Insufficient(list) => format!("short {}", list.first().map_or("", |s| &s.resource)),
+        FilterReason::Level { field, wanted, .. } => format!("{field} {wanted}"),
+        FilterReason::Spread { max: most, place, .. } => format!("spread {place} {most}"),
+        FilterReason::Power { draws, .. } => format!("power known: {}", draws.is_some()),
+        FilterReason::Delay { channel, delay, .. } => {
+            format!("delay of {channel} known: {}", delay.is_some())
+        }
+        FilterReason::Link { link, free, .. } => format!("{link} declared: {}", free.is_some()),
+        FilterReason::Region { allowed, .. } => format!("region {}", allowed.join(",")),
         other => other.to_string(),
     }
 }
 
-fn told(wanted: &Resources, list: &[&(String, Obstacle)]) -> String {
+fn describe_group(wanted: &Resources, list: &[&(String, FilterReason)]) -> String {
     let count = list.len();
     let verb = |one: &str, many: &str| if count == 1 { one.to_owned() } else { many.to_owned() };
     let Some((_, first)) = list.first() else { return String::new() };
     match first {
-        Obstacle::Label { key, value } => format!("{count} {} label {key}={value}", verb("lacks", "lack")),
-        Obstacle::Short(shortages) => {
+        FilterReason::Label { key, value } => {
+            format!("{count} {} label {key}={value}", verb("lacks", "lack"))
+        }
+        FilterReason::Insufficient(shortages) => {
             let Some(short) = shortages.first() else { return String::new() };
             let largest = list
                 .iter()
                 .filter_map(|(name, obstacle)| match obstacle {
-                    Obstacle::Short(list) => list.first().map(|s| (s.free, name)),
+                    FilterReason::Insufficient(list) => list.first().map(|s| (s.free, name)),
                     _ => None,
                 })
                 .max_by(|a, b| a.0.cmp(&b.0).then_with(|| b.1.cmp(a.1)));
             let place = largest.map_or_else(String::new, |(free, name)| {
-                format!(" (largest free: {} on {name})", amount(&short.resource, free))
+                format!(" (largest free: {} on {name})", format_amount(&short.resource, free))
             });
-            let wants = wanted_of(wanted, &short.resource);
+            let wants = requested_amount(wanted, &short.resource);
             format!(
                 "{count} {} less than {} {} free{place}",
                 verb("has", "have"),
-                amount(&short.resource, wants),
+                format_amount(&short.resource, wants),
                 short.resource
             )
         }
-        Obstacle::Silent(_) => {
+        FilterReason::Silent(_) => {
             let longest = list.iter().filter_map(|(_, o)| match o {
-                Obstacle::Silent(age) => *age,
+                FilterReason::Silent(age) => *age,
                 _ => None,
             });
             let age = longest.max().map_or_else(|| "ever".to_owned(), |age| age.to_string());
             format!("{count} not heard for {age}")
         }
-        Obstacle::Cordoned => format!("{count} {} cordoned ({})", verb("is", "are"), names(list)),
+        FilterReason::Cordoned => format!("{count} {} cordoned ({})", verb("is", "are"), names(list)),
         other => format!("{count} ({}): {other}", names(list)),
     }
 }
 
-fn wanted_of(wanted: &Resources, resource: &str) -> u64 {
+fn requested_amount(wanted: &Resources, resource: &str) -> u64 {
     match resource {
         "cpu" => wanted.cpu.0,
         "memory" => wanted.memory.0,
@@ -136,7 +140,7 @@ fn wanted_of(wanted: &Resources, resource: &str) -> u64 {
     }
 }
 
-fn names(list: &[&(String, Obstacle)]) -> String {
+fn names(list: &[&(String, FilterReason)]) -> String {
     let mut named: Vec<&str> = list.iter().take(NAMED_MAX).map(|(name, _)| name.as_str()).collect();
     if list.len() > NAMED_MAX {
         named.push("…");
@@ -146,7 +150,7 @@ fn names(list: &[&(String, Obstacle)]) -> String {
 
 /// Returns changes that a user or operator could make. Each one would be enough, judging by the filter
 /// reasons.
-fn remedies(wanted: &Resources, found: &[(String, Obstacle)]) -> Vec<String> {
+fn remedies(wanted: &Resources, found: &[(String, FilterReason)]) -> Vec<String> {
     let mut remedies = Vec::new();
     // Find the node that lacks the smallest share of the requested resources.
     let lacking = |list: &[Shortage]| {
@@ -157,57 +161,59 @@ fn remedies(wanted: &Resources, found: &[(String, Obstacle)]) -> Vec<String> {
     let nearest = found
         .iter()
         .filter_map(|(name, obstacle)| match obstacle {
-            Obstacle::Short(list) => Some((lacking(list), name, list)),
+            FilterReason::Insufficient(list) => Some((lacking(list), name, list)),
             _ => None,
         })
         .min_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
     if let Some((_, name, list)) = nearest {
         let amounts: Vec<String> =
-            list.iter().map(|s| format!("{}: {}", s.resource, amount(&s.resource, s.free))).collect();
+            list.iter().map(|s| format!("{}: {}", s.resource, format_amount(&s.resource, s.free))).collect();
         remedies.push(format!("with {} (on {name})", amounts.join(" and ")));
     }
     let label = found.iter().find_map(|(_, obstacle)| match obstacle {
-        Obstacle::Label { key, value } => Some(format!("{key}={value}")),
+        FilterReason::Label { key, value } => Some(format!("{key}={value}")),
         _ => None,
     });
     if let Some(label) = label {
         remedies.push(format!("with one node with label {label} and {wanted} free"));
     }
     remedies.extend(remedies_of_demands(found));
-    if let Some((name, _)) = found.iter().find(|(_, obstacle)| *obstacle == Obstacle::Cordoned) {
+    if let Some((name, _)) = found.iter().find(|(_, obstacle)| *obstacle == FilterReason::Cordoned) {
         remedies.push(format!("perhaps after `codeco uncordon {name}`"));
     }
     remedies
 }
 
 /// Returns one remedy for each constraint other than resources and labels.
-fn remedies_of_demands(found: &[(String, Obstacle)]) -> Vec<String> {
+fn remedies_of_demands(found: &[(String, FilterReason)]) -> Vec<String> {
     let mut remedies = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
     for (name, obstacle) in found {
         let remedy = match obstacle {
-            Obstacle::Level { field, wanted, .. } => {
+            FilterReason::Level { field, wanted, .. } => {
                 let flag = if field == "securityClass" { "--security" } else { "--compliance" };
                 format!("on a node that declares {wanted} (agent option {flag}), or with a lower {field}")
             }
-            Obstacle::Spread { most, .. } => format!("with a spread above {most}"),
-            Obstacle::Power { draws: None, .. } => {
+            FilterReason::Spread { max: most, .. } => format!("with a spread above {most}"),
+            FilterReason::Power { draws: None, .. } => {
                 format!("if {name} declared its power (agent option --power-watts)")
             }
-            Obstacle::Power { draws: Some(draws), most } => {
+            FilterReason::Power { draws: Some(draws), max: most } => {
                 format!("with an appEnergyLimit that gives it {} (now {})", watts(*draws), watts(*most))
             }
-            Obstacle::Delay { channel, delay: Some(delay), .. } => {
+            FilterReason::Delay { channel, delay: Some(delay), .. } => {
                 format!("with a maxDelay of channel {channel} of {delay} (on {name})")
             }
-            Obstacle::Delay { channel, .. } => format!("once the delay of channel {channel} is measured"),
-            Obstacle::Link { link, free: None, .. } => {
+            FilterReason::Delay { channel, .. } => format!("once the delay of channel {channel} is measured"),
+            FilterReason::Link { link, free: None, .. } => {
                 let flag = if link.starts_with("uplink") { "--uplink" } else { "--link" };
                 format!("if the capacity of the {link} were declared (agent option {flag})")
             }
-            Obstacle::Link { free: Some(free), .. } => format!("with {free} in ASSURED channels (on {name})"),
-            Obstacle::Region { allowed, .. } => format!("in region {}", allowed.join(" or ")),
-            Obstacle::Unfenced => {
+            FilterReason::Link { free: Some(free), .. } => {
+                format!("with {free} in ASSURED channels (on {name})")
+            }
+            FilterReason::Region { allowed, .. } => format!("in region {}", allowed.join(" or ")),
+            FilterReason::Unfenced => {
                 "on a node with a guard (agent option --cri-socket), or with partitionPolicy: autonomous"
                     .into()
             }
@@ -226,22 +232,22 @@ mod tests {
 
     use super::*;
 
-    fn short(wanted: &Resources, cpu: u64) -> Obstacle {
-        Obstacle::Short(shortages(wanted, &Resources::new(MilliCpu(cpu), Bytes(1 << 30))))
+    fn short(wanted: &Resources, cpu: u64) -> FilterReason {
+        FilterReason::Insufficient(shortages(wanted, &Resources::new(MilliCpu(cpu), Bytes(1 << 30))))
     }
 
     #[test]
     fn sentence_counts_each_constraint_and_says_what_would_make_it_fit() {
         let wanted = Resources::new(MilliCpu(4_000), Bytes(1 << 20));
-        let label = Obstacle::Label { key: "x".into(), value: "y".into() };
+        let label = FilterReason::Label { key: "x".into(), value: "y".into() };
         let mut found: Vec<_> = (0..7).map(|i| (format!("edge-2/node-{i}"), label.clone())).collect();
         found.push(("edge-1/node-1".into(), short(&wanted, 500)));
         found.push(("edge-1/node-2".into(), short(&wanted, 2_500)));
         found.push(("edge-1/node-3".into(), short(&wanted, 1_000)));
-        found.push(("edge-3/node-1".into(), Obstacle::Silent(Some(Micros::from_secs(9)))));
-        found.push(("edge-3/node-2".into(), Obstacle::Silent(Some(Micros::from_secs(2)))));
+        found.push(("edge-3/node-1".into(), FilterReason::Silent(Some(Micros::from_secs(9)))));
+        found.push(("edge-3/node-2".into(), FilterReason::Silent(Some(Micros::from_secs(2)))));
         assert_eq!(
-            sentence(&wanted, &found),
+            explain(&wanted, &found),
             "12 candidates: 7 lack label x=y, 3 have less than 4 cpu free (largest free: 2500m on edge-1/node-2), 2 \
              not heard for 9.0 s; it would fit with cpu: 2500m (on edge-1/node-2), or with one node with label x=y and \
              cpu 4, memory 1Mi free"
@@ -252,12 +258,12 @@ mod tests {
     fn sentence_about_two_short_resources_names_both_in_its_remedy() {
         let wanted = Resources::new(MilliCpu(4_000), Bytes(4 << 30));
         let found = [("a/n".to_owned(), short(&wanted, 1_000))];
-        let told = sentence(&wanted, &found);
+        let told = explain(&wanted, &found);
         assert!(told.ends_with("it would fit with cpu: 1 and memory: 1Gi (on a/n)"), "{told}");
     }
 
     #[test]
     fn sentence_without_nodes_says_so() {
-        assert_eq!(sentence(&Resources::default(), &[]), "there is no node");
+        assert_eq!(explain(&Resources::default(), &[]), "there is no node");
     }
 }

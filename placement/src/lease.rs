@@ -67,7 +67,7 @@ impl NodeLease {
     }
 
     /// Records a request sent now. Returns its nonce.
-    pub fn ask(&mut self, now: BootTime) -> u64 {
+    pub fn start_request(&mut self, now: BootTime) -> u64 {
         let nonce = self.next_nonce;
         self.next_nonce = self.next_nonce.wrapping_add(1);
         if self.outstanding.len() == OUTSTANDING_MAX {
@@ -78,7 +78,7 @@ impl NodeLease {
     }
 
     /// Handles a grant. Returns `false` if it matches no outstanding request of this life.
-    pub fn granted(&mut self, nonce: u64, duration: Micros) -> bool {
+    pub fn on_granted(&mut self, nonce: u64, duration: Micros) -> bool {
         let Some(at) = self.outstanding.iter().position(|(n, _)| *n == nonce) else { return false };
         let (_, asked) = self.outstanding[at];
         self.outstanding.drain(..=at);
@@ -100,7 +100,7 @@ impl NodeLease {
 
     /// Returns `true` if the lease is still valid.
     #[must_use]
-    pub fn holds(&self, now: BootTime) -> bool {
+    pub fn is_valid(&self, now: BootTime) -> bool {
         now < self.until
     }
 }
@@ -119,7 +119,7 @@ impl LeadLease {
     }
 
     /// Records a grant sent now.
-    pub fn answered(&mut self, now: BootTime) {
+    pub fn on_grant_sent(&mut self, now: BootTime) {
         self.last_answer = self.last_answer.max(now);
     }
 
@@ -150,30 +150,30 @@ mod tests {
     fn lease_of_a_node_always_ends_before_its_lead_has_waited_it_out() {
         let config = LeaseConfig::default();
         let mut node = NodeLease::new(7);
-        let nonce = node.ask(BootTime(1_000));
+        let nonce = node.start_request(BootTime(1_000));
         let mut lead = LeadLease::assumed(BootTime(0));
-        lead.answered(BootTime(2_000_000));
-        assert!(node.granted(nonce, config.duration), "however late the answer arrives");
+        lead.on_grant_sent(BootTime(2_000_000));
+        assert!(node.on_granted(nonce, config.duration), "however late the answer arrives");
         assert!(node.until() < lead.waited_out_at(&config));
-        assert!(!node.granted(nonce, config.duration), "a repeated answer extends nothing");
+        assert!(!node.on_granted(nonce, config.duration), "a repeated answer extends nothing");
     }
 
     #[test]
     fn lease_answer_to_a_request_of_an_older_term_is_ignored() {
         let mut node = NodeLease::new(1);
-        let nonce = node.ask(BootTime(1));
+        let nonce = node.start_request(BootTime(1));
         node.forget_requests();
-        assert!(!node.granted(nonce, Micros(10)));
+        assert!(!node.on_granted(nonce, Micros(10)));
     }
 
     #[test]
     fn lease_answer_to_another_life_or_to_an_overtaken_request_is_ignored() {
         let mut node = NodeLease::new(100);
-        assert!(!node.granted(99, Micros(10)));
-        let first = node.ask(BootTime(1));
-        let second = node.ask(BootTime(2));
-        assert!(node.granted(second, Micros(10)));
-        assert!(!node.granted(first, Micros(1_000)), "older than one that was answered");
+        assert!(!node.on_granted(99, Micros(10)));
+        let first = node.start_request(BootTime(1));
+        let second = node.start_request(BootTime(2));
+        assert!(node.on_granted(second, Micros(10)));
+        assert!(!node.on_granted(first, Micros(1_000)), "older than one that was answered");
         assert_eq!(node.until(), BootTime(12));
     }
 }

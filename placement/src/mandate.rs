@@ -23,7 +23,7 @@ impl MandateRule {
 
     /// Handles a decline or return by the lead of `term`. Returns `true` if that is final, because no later
     /// term received an offer.
-    pub fn handed_back(&mut self, term: Term) -> bool {
+    pub fn on_handed_back(&mut self, term: Term) -> bool {
         if self.offered_to.is_some_and(|highest| term >= highest) {
             self.returned = true;
         }
@@ -50,9 +50,9 @@ mod tests {
         assert!(rule.may_go_elsewhere(), "nobody was asked");
         rule.offer(term(1));
         rule.offer(term(2));
-        assert!(!rule.handed_back(term(1)), "the lead of term 2 may have placed it");
+        assert!(!rule.on_handed_back(term(1)), "the lead of term 2 may have placed it");
         assert!(!rule.may_go_elsewhere());
-        assert!(rule.handed_back(term(2)));
+        assert!(rule.on_handed_back(term(2)));
         assert!(!rule.offer(term(3)), "it is gone");
     }
 }

@@ -23,7 +23,7 @@ pub enum Rule {
     LaterHomeGivesWay,
     /// `home/inquiry.rs`: a home that starts asks its keepers first.
     HomeAsksKeepers,
-    /// `home/strays.rs`: a home learns from leads of mandates that its journal lacks.
+    /// `home/unknown_mandates.rs`: a home learns from leads of mandates that its journal lacks.
     HomeHearsLeads,
     /// `home/roll_call.rs`: a home that starts waits for every cluster's answer before it gives a mandate.
     HomeCallsTheRoll,
@@ -31,13 +31,13 @@ pub enum Rule {
 
 #[cfg(debug_assertions)]
 thread_local! {
-    static LEFT_OUT: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+    static DISABLED: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
 }
 
 impl Rule {
-    pub(crate) fn holds(self) -> bool {
+    pub(crate) fn is_enabled(self) -> bool {
         #[cfg(debug_assertions)]
-        if LEFT_OUT.get() == Some(self) {
+        if DISABLED.get() == Some(self) {
             return false;
         }
         true
@@ -45,10 +45,10 @@ impl Rule {
 
     /// Runs a closure with this rule disabled on the current thread.
     #[cfg(debug_assertions)]
-    pub fn left_out<T>(self, play: impl FnOnce() -> T) -> T {
-        LEFT_OUT.set(Some(self));
-        let outcome = play();
-        LEFT_OUT.set(None);
+    pub fn with_disabled<T>(self, run: impl FnOnce() -> T) -> T {
+        DISABLED.set(Some(self));
+        let outcome = run();
+        DISABLED.set(None);
         outcome
     }
 }

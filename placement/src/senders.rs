@@ -21,6 +21,6 @@ pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message
             ControlMessage::BidRequest { .. } | ControlMessage::Watched { .. } => true,
             _ => same_cluster,
         },
-        Addressee::Home => message.is_about_a_copy() || from.cluster().is_some(),
+        Addressee::Home => message.is_backup_message() || from.cluster().is_some(),
     }
 }

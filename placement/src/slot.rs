@@ -21,11 +21,11 @@ pub struct Slot {
 
 /// The outcome of an order about one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Verdict {
+pub enum OrderOutcome {
     /// Obeyed now: the slot has changed and the change must be on disk before the answer leaves.
     Done,
     /// Already obeyed earlier: the answer is repeated.
-    Again,
+    Duplicate,
     /// Refused permanently. `true` if the slot changed and must be on disk before the answer is sent.
     Closed(bool),
     /// The order's term is older than the node's term, given here.
@@ -40,17 +40,17 @@ impl Slot {
     }
 
     /// Closes `token` and every lower token that is not held. The result says whether the slot changed.
-    fn close(&mut self, token: Token) -> Verdict {
+    fn close(&mut self, token: Token) -> OrderOutcome {
         let news = self.closed.is_none_or(|closed| closed < token);
         if news {
             self.closed = Some(token);
         }
-        Verdict::Closed(news)
+        OrderOutcome::Closed(news)
     }
 
     /// Reserves resources for `token` if there is `room`. Raises `node_term` if the token's term is newer.
-    pub fn reserve(&mut self, node_term: &mut Term, token: Token, room: bool) -> Verdict {
-        if let Some(verdict) = self.screen(node_term, token) {
+    pub fn reserve(&mut self, node_term: &mut Term, token: Token, room: bool) -> OrderOutcome {
+        if let Some(verdict) = self.precheck(node_term, token) {
             return verdict;
         }
         match self.held {
@@ -63,7 +63,7 @@ impl Slot {
         }
         if room {
             self.held = Some((token, HeldPhase::Reserved));
-            Verdict::Done
+            OrderOutcome::Done
         } else {
             self.held = None;
             self.close(token)
@@ -71,53 +71,53 @@ impl Slot {
     }
 
     /// Commits the reservation of `token`.
-    pub fn commit(&mut self, node_term: &mut Term, token: Token) -> Verdict {
+    pub fn commit(&mut self, node_term: &mut Term, token: Token) -> OrderOutcome {
         if let Some((held, phase)) = self.held
             && held == token
         {
             if token.term < *node_term && phase == HeldPhase::Reserved {
-                return Verdict::Stale(*node_term);
+                return OrderOutcome::Stale(*node_term);
             }
             if phase == HeldPhase::Reserved {
                 self.held = Some((token, HeldPhase::Committed));
-                return Verdict::Done;
+                return OrderOutcome::Done;
             }
-            return Verdict::Again;
+            return OrderOutcome::Duplicate;
         }
-        if let Some(verdict) = self.screen(node_term, token) {
+        if let Some(verdict) = self.precheck(node_term, token) {
             return verdict;
         }
         self.close(token)
     }
 
     /// Runs the checks common to Reserve and Commit. Returns `None` if they do not decide the outcome.
-    fn screen(&self, node_term: &mut Term, token: Token) -> Option<Verdict> {
+    fn precheck(&self, node_term: &mut Term, token: Token) -> Option<OrderOutcome> {
         if token.term < *node_term {
-            return Some(Verdict::Stale(*node_term));
+            return Some(OrderOutcome::Stale(*node_term));
         }
         if self.held.is_some_and(|(held, _)| held == token) {
-            return Some(Verdict::Again);
+            return Some(OrderOutcome::Duplicate);
         }
         if self.is_closed(token) {
-            return Some(Verdict::Closed(false));
+            return Some(OrderOutcome::Closed(false));
         }
         *node_term = token.term;
         None
     }
 
     /// Handles a Close for `token` from the lead of `order_term`. `Done` means that the copy must first be
-    /// proven stopped; [`Slot::stopped`] then closes it.
-    pub fn order_close(&mut self, node_term: &mut Term, order_term: Term, token: Token) -> Verdict {
+    /// proven stopped; [`Slot::on_stopped`] then closes it.
+    pub fn order_close(&mut self, node_term: &mut Term, order_term: Term, token: Token) -> OrderOutcome {
         if order_term < *node_term {
-            return Verdict::Stale(*node_term);
+            return OrderOutcome::Stale(*node_term);
         }
         *node_term = order_term;
         match self.held {
             Some((held, HeldPhase::Committed)) if held == token => {
                 self.held = Some((held, HeldPhase::Stopping));
-                Verdict::Done
+                OrderOutcome::Done
             }
-            Some((held, HeldPhase::Stopping)) if held == token => Verdict::Again,
+            Some((held, HeldPhase::Stopping)) if held == token => OrderOutcome::Duplicate,
             Some((held, HeldPhase::Reserved)) if held == token => {
                 self.held = None;
                 self.close(token)
@@ -128,7 +128,7 @@ impl Slot {
 
     /// Closes `token` after the runtime has proven its stop or its reservation has expired. Returns `true` if
     /// the slot held it.
-    pub fn stopped(&mut self, token: Token) -> bool {
+    pub fn on_stopped(&mut self, token: Token) -> bool {
         if self.held.is_some_and(|(held, _)| held == token) {
             self.held = None;
             self.close(token);
@@ -181,25 +181,29 @@ mod tests {
     #[test]
     fn slot_reserved_then_committed_repeats_its_answers() {
         let (mut slot, mut now) = (Slot::default(), Term::default());
-        assert_eq!(slot.reserve(&mut now, token(1, 1), true), Verdict::Done);
-        assert_eq!(slot.reserve(&mut now, token(1, 1), true), Verdict::Again);
-        assert_eq!(slot.commit(&mut now, token(1, 1)), Verdict::Done);
-        assert_eq!(slot.commit(&mut now, token(1, 1)), Verdict::Again);
+        assert_eq!(slot.reserve(&mut now, token(1, 1), true), OrderOutcome::Done);
+        assert_eq!(slot.reserve(&mut now, token(1, 1), true), OrderOutcome::Duplicate);
+        assert_eq!(slot.commit(&mut now, token(1, 1)), OrderOutcome::Done);
+        assert_eq!(slot.commit(&mut now, token(1, 1)), OrderOutcome::Duplicate);
         assert_eq!(now, term(1));
     }
 
     #[test]
     fn slot_closed_once_stays_closed_for_late_orders() {
         let (mut slot, mut now) = (Slot::default(), Term::default());
-        assert_eq!(slot.commit(&mut now, token(1, 1)), Verdict::Closed(true), "a commit without reservation");
+        assert_eq!(
+            slot.commit(&mut now, token(1, 1)),
+            OrderOutcome::Closed(true),
+            "a commit without reservation"
+        );
         assert_eq!(
             slot.reserve(&mut now, token(1, 1), true),
-            Verdict::Closed(false),
+            OrderOutcome::Closed(false),
             "the reserve comes late"
         );
         assert_eq!(
             slot.reserve(&mut now, token(1, 2), true),
-            Verdict::Done,
+            OrderOutcome::Done,
             "a newer attempt is another matter"
         );
     }
@@ -210,12 +214,12 @@ mod tests {
         slot.reserve(&mut now, token(1, 1), true);
         assert_eq!(
             slot.reserve(&mut now, token(1, 2), true),
-            Verdict::Done,
+            OrderOutcome::Done,
             "it takes the older one's place"
         );
         assert!(slot.is_closed(token(1, 1)));
-        assert_eq!(slot.commit(&mut now, token(1, 1)), Verdict::Closed(false));
-        assert_eq!(slot.commit(&mut now, token(1, 2)), Verdict::Done);
+        assert_eq!(slot.commit(&mut now, token(1, 1)), OrderOutcome::Closed(false));
+        assert_eq!(slot.commit(&mut now, token(1, 2)), OrderOutcome::Done);
     }
 
     #[test]
@@ -223,8 +227,12 @@ mod tests {
         let (mut slot, mut now) = (Slot::default(), Term::default());
         slot.reserve(&mut now, token(1, 1), true);
         slot.commit(&mut now, token(1, 1));
-        assert_eq!(slot.reserve(&mut now, token(1, 2), true), Verdict::Closed(true));
-        assert_eq!(slot.commit(&mut now, token(1, 1)), Verdict::Again, "still promised, and says so");
+        assert_eq!(slot.reserve(&mut now, token(1, 2), true), OrderOutcome::Closed(true));
+        assert_eq!(
+            slot.commit(&mut now, token(1, 1)),
+            OrderOutcome::Duplicate,
+            "still promised, and says so"
+        );
         assert!(!slot.is_closed(token(1, 1)));
     }
 
@@ -234,8 +242,8 @@ mod tests {
         slot.reserve(&mut now, token(1, 1), true);
         assert_eq!(slot.fence(term(2)), Some(token(1, 1)));
         now = term(2);
-        assert_eq!(slot.commit(&mut now, token(1, 1)), Verdict::Stale(term(2)));
-        assert_eq!(slot.reserve(&mut now, token(1, 9), true), Verdict::Stale(term(2)));
+        assert_eq!(slot.commit(&mut now, token(1, 1)), OrderOutcome::Stale(term(2)));
+        assert_eq!(slot.reserve(&mut now, token(1, 9), true), OrderOutcome::Stale(term(2)));
         assert!(!slot.is_worth_keeping(now), "the term alone refuses what was closed");
     }
 
@@ -244,10 +252,10 @@ mod tests {
         let (mut slot, mut now) = (Slot::default(), Term::default());
         slot.reserve(&mut now, token(1, 1), true);
         slot.commit(&mut now, token(1, 1));
-        assert_eq!(slot.order_close(&mut now, term(1), token(1, 1)), Verdict::Done);
+        assert_eq!(slot.order_close(&mut now, term(1), token(1, 1)), OrderOutcome::Done);
         assert!(!slot.is_closed(token(1, 1)), "not before the runtime has proven it");
-        assert!(slot.stopped(token(1, 1)));
+        assert!(slot.on_stopped(token(1, 1)));
         assert!(slot.is_closed(token(1, 1)));
-        assert_eq!(slot.order_close(&mut now, term(1), token(1, 1)), Verdict::Closed(false));
+        assert_eq!(slot.order_close(&mut now, term(1), token(1, 1)), OrderOutcome::Closed(false));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::api::{
     self, CodecoApp, ComplianceClass, FailureTolerance, QosClass, ResolvedApp, SecurityClass, Spread,
 };
-use codeco_protocol::demands::{Apart, Demands, Level, Priority, SpreadLimits};
+use codeco_protocol::demands::{Demands, Level, Priority, SpreadLimits, SpreadPreference};
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::messages::{AppContext, Profile};
 
@@ -66,9 +66,9 @@ pub fn demands_of(resolved: &ResolvedApp) -> Demands {
             ComplianceClass::Low => Level::Low,
         },
         apart: match resolved.failure_tolerance {
-            FailureTolerance::High => Apart::Clusters,
-            FailureTolerance::Medium => Apart::Nodes,
-            FailureTolerance::Low => Apart::Profile,
+            FailureTolerance::High => SpreadPreference::Clusters,
+            FailureTolerance::Medium => SpreadPreference::Nodes,
+            FailureTolerance::Low => SpreadPreference::Profile,
         },
         energy_limit_percent: resolved.energy_limit_percent,
         copies: resolved.services.iter().map(|s| (s.name.clone(), s.replicas)).collect(),

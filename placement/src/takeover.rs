@@ -20,13 +20,13 @@ impl Takeover {
     }
 
     /// Records that `node` has reported its copies in the new term.
-    pub fn reported(&mut self, node: NodeId) {
+    pub fn on_reported(&mut self, node: NodeId) {
         self.silent.remove(&node);
         self.waited_out.remove(&node);
     }
 
     /// Records that all leases of `node` have expired before it reported.
-    pub fn waited_out(&mut self, node: NodeId) {
+    pub fn on_waited_out(&mut self, node: NodeId) {
         if self.silent.remove(&node) {
             self.waited_out.insert(node);
         }

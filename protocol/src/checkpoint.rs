@@ -117,7 +117,7 @@ impl ContainerSpec {
     }
 
     /// Marks the container's checkpoint as not fresh, because a copy has run since it was written.
-    pub fn outlive_checkpoint(&mut self) {
+    pub fn mark_checkpoint_stale(&mut self) {
         for (_, value) in self.env.iter_mut().filter(|(name, _)| name == ENV_CHECKPOINT_FRESH) {
             "false".clone_into(value);
         }
@@ -126,7 +126,7 @@ impl ContainerSpec {
 
 impl WorkloadSpec {
     /// Sets the checkpoint variables in every container.
-    pub fn hand_over(&mut self, checkpoint: &Checkpoint) {
+    pub fn set_checkpoint(&mut self, checkpoint: &Checkpoint) {
         for container in &mut self.containers {
             container.set(ENV_CHECKPOINT, checkpoint.reference.as_str());
             container.set(ENV_CHECKPOINT_FRESH, if checkpoint.fresh { "true" } else { "false" });
@@ -134,8 +134,8 @@ impl WorkloadSpec {
     }
 
     /// Marks the checkpoint of every container as not fresh, because a copy has run since it was written.
-    pub fn outlive_checkpoint(&mut self) {
-        self.containers.iter_mut().for_each(ContainerSpec::outlive_checkpoint);
+    pub fn mark_checkpoint_stale(&mut self) {
+        self.containers.iter_mut().for_each(ContainerSpec::mark_checkpoint_stale);
     }
 
     /// Returns the checkpoint set in the containers' variables.

@@ -28,7 +28,8 @@ pub struct Coordinate {
     pub position: [i32; DIMENSIONS],
     /// Height in microseconds: the latency common to every path to this member.
     pub height: u32,
-    /// Error of estimates from this point, in thousandths of the round trip, or of [`RESOLUTION`] if that is longer.
+    /// Error of estimates from this point, in thousandths of the round trip, or of [`RESOLUTION`] if that is
+    /// longer.
     pub error_permille: u16,
 }
 

@@ -58,7 +58,7 @@ impl Level {
 
     /// Returns the level's name.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::None => "None",
             Self::Low => "Low",
@@ -71,7 +71,7 @@ impl Level {
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 
@@ -79,7 +79,7 @@ impl FromStr for Level {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        Self::ALL.into_iter().find(|level| level.word().eq_ignore_ascii_case(text)).ok_or(())
+        Self::ALL.into_iter().find(|level| level.as_str().eq_ignore_ascii_case(text)).ok_or(())
     }
 }
 
@@ -97,7 +97,7 @@ pub enum Priority {
 
 /// Extra weight, beyond the profile's, for spreading the copies of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
-pub enum Apart {
+pub enum SpreadPreference {
     /// No extra weight.
     #[default]
     Profile,
@@ -117,7 +117,7 @@ pub struct Demands {
     /// Lowest level of compliance a node must declare.
     pub compliance: Level,
     /// Weight of spreading copies.
-    pub apart: Apart,
+    pub apart: SpreadPreference,
     /// Limit on the total power of all copies, as a percentage of the fleet's power at full load; `None` is
     /// no limit.
     pub energy_limit_percent: Option<u8>,

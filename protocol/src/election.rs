@@ -42,7 +42,7 @@ pub enum ElectionMessage {
         last: Position,
         /// True for a pre-vote, which only asks what the answer would be. It precedes raising the term, so
         /// that a member returning from a partition does not depose a healthy lead.
-        canvass: bool,
+        pre_vote: bool,
     },
     /// Voter → candidate: the vote is granted.
     Granted {
@@ -53,7 +53,7 @@ pub enum ElectionMessage {
         /// Term of the request.
         term: Term,
         /// True if this answers a pre-vote.
-        canvass: bool,
+        pre_vote: bool,
         /// Position of the voter's last record.
         last: Position,
     },

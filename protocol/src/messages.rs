@@ -1,8 +1,9 @@
 //! Control messages between nodes, leads and homes. Small, idempotent, safe to lose, repeat and reorder.
 //!
-//! They travel in a [`ControlBatch`] over an actor session; the sender's identity is the session's, never a field.
+//! They travel in a [`ControlBatch`] over an actor session; the sender's identity is the session's, never a
+//! field.
 
-mod obstacles;
+mod filter_reasons;
 
 use bincode::{Decode, Encode};
 
@@ -18,7 +19,7 @@ use crate::units::{BitsPerSecond, Micros, MilliWatts};
 use crate::wire::Opaque;
 use crate::workload::{ChannelSpec, WorkloadSpec};
 
-pub use obstacles::{Obstacle, Shortage, watts};
+pub use filter_reasons::{FilterReason, Shortage, watts};
 
 /// Maximum number of messages in one batch.
 pub const BATCH_MAX: usize = 512;
@@ -54,14 +55,14 @@ pub enum RunPhase {
 
 /// Orders a node's reports, because batches can be reordered in transit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Encode, Decode)]
-pub struct Told {
+pub struct ReportOrder {
     /// Identifies the process's life; unique per run.
     pub life: u64,
     /// Incremented with every report.
     pub number: u64,
 }
 
-impl Told {
+impl ReportOrder {
     /// Returns `true` if this report precedes `other`. Lives are not ordered: the most recently received one
     /// counts as current, and the next report corrects a late one from an earlier life.
     #[must_use]
@@ -85,7 +86,7 @@ pub struct HeldBrief {
 
 /// A replica that a node holds, with everything a new lead needs to take it over.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
-pub struct Held {
+pub struct HeldReplica {
     /// Replica, token and phases.
     pub brief: HeldBrief,
     /// The workload.
@@ -192,7 +193,7 @@ pub struct AppContext {
 
 /// The lead's permission to replace a copy that is older than the offer, or whose node is draining.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Default)]
-pub enum Replace {
+pub enum ReplacePolicy {
     /// Do not replace the copy; only report it.
     #[default]
     Keep,
@@ -204,14 +205,14 @@ pub enum Replace {
 
 /// The drain state of a copy's node, and the options for moving the copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Default)]
-pub enum Leaving {
+pub enum DrainOutlook {
     /// The node is not draining.
     #[default]
-    No,
+    NotDraining,
     /// The node is draining, and another node of the cluster can take the copy.
-    Inside,
+    MovableInCluster,
     /// The node is draining, and no other node of the cluster can take the copy.
-    Away,
+    MustLeaveCluster,
 }
 
 /// Prefix of a bid or offer refusal that applies to all clusters. It is a string so that homes of any version
@@ -223,7 +224,7 @@ pub const NAME_TAKEN: &str = "this name is taken";
 pub const HELD_HERE: &str = "it has a mandate for this replica";
 
 /// Maximum number of filter reasons in one bid.
-pub const OBSTACLES_MAX: usize = 512;
+pub const FILTER_REASONS_MAX: usize = 512;
 
 /// A cluster's answer for one replica of a bid.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
@@ -232,8 +233,8 @@ pub struct BidLine {
     pub replica: ReplicaId,
     /// The best node with its weighted score (lower is better), or the reason why no node fits.
     pub answer: Result<(f64, NodeName), String>,
-    /// Filter reason per node, if no node fits; at most [`OBSTACLES_MAX`] in a whole bid.
-    pub obstacles: Vec<(NodeName, Obstacle)>,
+    /// Filter reason per node, if no node fits; at most [`FILTER_REASONS_MAX`] in a whole bid.
+    pub filter_reasons: Vec<(NodeName, FilterReason)>,
     /// Estimated power draw of the replica on that node, if known.
     pub power: Option<MilliWatts>,
     /// Hourly cost on that node, in thousandths of the operator's currency unit, if known.
@@ -257,7 +258,7 @@ pub enum ControlMessage {
         /// Replicas that the node holds.
         held: Vec<HeldBrief>,
         /// Order of this report among the node's reports.
-        told: Told,
+        order: ReportOrder,
     },
     /// Lead → node: grants a lease, counted from the time of the request.
     LeaseGrant {
@@ -283,9 +284,9 @@ pub enum ControlMessage {
         /// The node's facts.
         facts: NodeFacts,
         /// Replicas that the node holds, with their specifications.
-        held: Vec<Held>,
+        held: Vec<HeldReplica>,
         /// Order of this report among the node's reports.
-        told: Told,
+        order: ReportOrder,
     },
     /// Lead → node: reserve resources for a replica.
     Reserve {
@@ -359,7 +360,7 @@ pub enum ControlMessage {
         /// Phase according to the runtime.
         run: RunPhase,
         /// Order of this report among the node's reports.
-        told: Told,
+        order: ReportOrder,
     },
     /// Home → lead: requests a bid for running these replicas.
     BidRequest {
@@ -398,7 +399,7 @@ pub enum ControlMessage {
         /// The application.
         context: AppContext,
         /// Permission to replace the copy that the lead already has.
-        replace: Replace,
+        replace: ReplacePolicy,
         /// The copy that `replace` refers to, as last reported to the home. It does not apply to any other
         /// copy.
         replaces: Option<Token>,
@@ -422,7 +423,7 @@ pub enum ControlMessage {
         /// Phase reported by the node.
         run: RunPhase,
         /// Drain state of the node.
-        leaving: Leaving,
+        leaving: DrainOutlook,
         /// Sequence number within this lead's term, because batches can be reordered.
         number: u64,
         /// Bandwidth reserved for the replica on the cluster's uplink.
@@ -571,7 +572,7 @@ pub enum ControlMessage {
         /// The application.
         app: AppUid,
         /// The state of the keeper's backup.
-        answer: CopyAnswer,
+        answer: BackupAnswer,
     },
     /// Hub → lead: an operator has made this hub the application's home.
     TakeOver {
@@ -584,11 +585,11 @@ pub enum ControlMessage {
 
 /// The state of a keeper's backup of an application.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
-pub enum CopyAnswer {
+pub enum BackupAnswer {
     /// The keeper has no backup for the requesting home.
     Unknown,
     /// The most recently stored records.
-    Kept(Opaque),
+    Stored(Opaque),
     /// The home of that epoch had the backup dropped.
     Deleted(Epoch),
 }
@@ -624,7 +625,7 @@ impl ControlMessage {
 
     /// Returns `true` for messages between a home and a keeper, which may be any member.
     #[must_use]
-    pub fn is_about_a_copy(&self) -> bool {
+    pub fn is_backup_message(&self) -> bool {
         use ControlMessage as M;
         matches!(
             self,

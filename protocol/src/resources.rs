@@ -68,7 +68,7 @@ impl Resources {
 
     /// Returns the maximum of each resource.
     #[must_use]
-    pub fn most(&self, other: &Resources) -> Resources {
+    pub fn max_each(&self, other: &Resources) -> Resources {
         let mut most = self.clone();
         (most.cpu, most.memory) = (most.cpu.max(other.cpu), most.memory.max(other.memory));
         for (name, amount) in &other.extended {
@@ -115,19 +115,19 @@ impl Resources {
 #[must_use]
 pub fn of_pod(
     containers: impl IntoIterator<Item = Resources>,
-    first: impl IntoIterator<Item = (bool, Resources)>,
+    init_containers: impl IntoIterator<Item = (bool, Resources)>,
     overhead: &Resources,
 ) -> Resources {
     let (mut sidecars, mut peak) = (Resources::default(), Resources::default());
-    for (is_sidecar, requests) in first {
+    for (is_sidecar, requests) in init_containers {
         let beside = sidecars.plus(&requests);
-        peak = peak.most(&beside);
+        peak = peak.max_each(&beside);
         if is_sidecar {
             sidecars = beside;
         }
     }
     let together = containers.into_iter().fold(sidecars, |sum, requests| sum.plus(&requests));
-    together.most(&peak).plus(overhead)
+    together.max_each(&peak).plus(overhead)
 }
 
 impl fmt::Display for Resources {

@@ -99,7 +99,7 @@ impl WorkloadSpec {
     /// Adds host and port variables for the receivers of `service`'s channels, named as in Kubernetes
     /// (kubernetes.io/docs/concepts/services-networking/service, «Environment variables»). The manifest's own
     /// variables take precedence.
-    pub fn name_receivers(&mut self, service: &ServiceName, channels: &[ChannelSpec]) {
+    pub fn add_receiver_variables(&mut self, service: &ServiceName, channels: &[ChannelSpec]) {
         let (mut variables, mut peers) = (BTreeMap::new(), BTreeSet::new());
         for channel in channels.iter().filter(|channel| channel.from == *service) {
             let name = channel.to.as_str().to_ascii_uppercase().replace('-', "_");

@@ -58,7 +58,8 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingErro
 /// Reads and [decodes](decode) a text of at most `bytes_max` bytes.
 ///
 /// # Errors
-/// The reader's, [`io::ErrorKind::FileTooLarge`], or [`io::ErrorKind::InvalidData`] with an [`EncodingError`].
+/// The reader's, [`io::ErrorKind::FileTooLarge`], or [`io::ErrorKind::InvalidData`] with an
+/// [`EncodingError`].
 pub fn read(from: impl Read, bytes_max: usize) -> io::Result<String> {
     let mut bytes = Vec::new();
     from.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;

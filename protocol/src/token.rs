@@ -38,7 +38,7 @@ impl Epoch {
     /// Returns `true` if the number was seeded from a clock instead of starting at 1. No application is
     /// adopted a million times.
     #[must_use]
-    pub fn is_dated(self) -> bool {
+    pub fn is_clock_based(self) -> bool {
         self.number > 1_000_000
     }
 }
@@ -61,7 +61,7 @@ impl Term {
     /// The highest term number that a lead will exceed merely because a peer reports it. This leaves headroom
     /// for elected leads. A node that has obeyed a higher term gets no lease, which is better than losing the
     /// whole cluster.
-    pub const HEARSAY_MAX: u64 = 1 << 61;
+    pub const REPORTED_MAX: u64 = 1 << 61;
 
     /// Returns a number above all terms begun before `now`, provided that elections average less than one per
     /// second.
@@ -82,10 +82,10 @@ impl Term {
         self.number <= Self::NUMBER_MAX
     }
 
-    /// Returns `true` if this term is accepted on a peer's report alone; see [`Term::HEARSAY_MAX`].
+    /// Returns `true` if this term is accepted on a peer's report alone; see [`Term::REPORTED_MAX`].
     #[must_use]
-    pub fn is_believed(self) -> bool {
-        self.number <= Self::HEARSAY_MAX
+    pub fn is_plausible_report(self) -> bool {
+        self.number <= Self::REPORTED_MAX
     }
 }
 

@@ -153,7 +153,8 @@ impl From<Duration> for Micros {
     }
 }
 
-/// A point on the machine's boot clock (`CLOCK_BOOTTIME`: monotonic, also counts while suspended), in microseconds.
+/// A point on the machine's boot clock (`CLOCK_BOOTTIME`: monotonic, also counts while suspended), in
+/// microseconds.
 ///
 /// Comparable only with other points read on the same machine since the same boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]

@@ -100,7 +100,7 @@ impl ChannelSpec {
 
     /// Returns the bandwidth reserved along the channel's path.
     #[must_use]
-    pub fn reserves(&self) -> Option<BitsPerSecond> {
+    pub fn reserved_bandwidth(&self) -> Option<BitsPerSecond> {
         self.bandwidth.filter(|bandwidth| self.assured && bandwidth.0 > 0)
     }
 }

@@ -71,7 +71,7 @@ counters! {
 }
 
 impl Counters {
-    pub(super) fn note_refusal(&self, refusal: Refusal) {
+    pub(super) fn record_refusal(&self, refusal: Refusal) {
         match refusal {
             Refusal::UnknownBinding => &self.refused_unknown_binding,
             Refusal::Malformed => &self.refused_malformed,

@@ -59,7 +59,7 @@ pub(super) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, bytes: Vec<u8
 fn admit(shared: &Shared, session: &Session, bytes: Vec<u8>) -> Result<Request, Refusal> {
     let request = frame::decode_request(bytes, shared.limits.message_bytes_max)?;
     // The binding of another session, even a live one, is not valid on this one.
-    if request.binding != session.binding || !session.takes_requests() {
+    if request.binding != session.binding || !session.accepts_requests() {
         return Err(Refusal::UnknownBinding);
     }
     if request.remaining_ms == 0 {
@@ -107,13 +107,13 @@ fn finish(shared: &Shared, session: &Session, outcome: Result<Vec<u8>, Refusal>,
         if too_large { Err(Refusal::AnswerTooLarge) } else { Ok(body) }
     });
     if let Err(refusal) = outcome {
-        shared.counters.note_refusal(refusal);
+        shared.counters.record_refusal(refusal);
     }
     let Some((to, tag)) = reply_to else { return };
     let (status, body) = frame::answer_parts(&outcome);
     let reply = cluster_wire::encode(Message::Reply { to, tag, what: &[] }, &[&[status], body], "");
     // A peer that sends requests but does not read gets no further answers, and a closed session needs none.
     if session.lane.send(&reply, shared.limits.backlog_bytes_max) == Err(NotSent::Full) {
-        shared.counters.note_refusal(Refusal::Busy);
+        shared.counters.record_refusal(Refusal::Busy);
     }
 }

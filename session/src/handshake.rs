@@ -13,8 +13,8 @@ use super::table::{DownReason, Session};
 /// Longest claimed name kept, in characters.
 const CLAIMED_LEN_MAX: usize = 200;
 
-/// Node name and host name for the handshake, which ractor_cluster joins with an `@`. The host name is unique so
-/// that two processes on two machines with the same loopback port do not look like one to each other.
+/// Node name and host name for the handshake, which ractor_cluster joins with an `@`. The host name is unique
+/// so that two processes on two machines with the same loopback port do not look like one to each other.
 pub(super) fn node_and_host(identity: &Identity) -> (String, String) {
     (identity.to_string(), identity.id.to_string())
 }
@@ -73,7 +73,7 @@ impl NodeEventSubscription for Handshakes {
         match find_facade(&session.identity, info.node_id) {
             Some(facade) => {
                 if session.set_up(facade) {
-                    self.0.tell(Event::Up(session.identity.clone()));
+                    self.0.emit(Event::Up(session.identity.clone()));
                 }
             }
             None => self.0.end(&session, DownReason::NoFacade),

@@ -5,8 +5,8 @@ use std::time::Duration;
 /// Bounds of actor sessions. Both ends should agree on `message_bytes_max`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Largest request or answer. Default 64 KiB: sessions are for small control messages. Longer frames close
-    /// the session before they are read.
+    /// Largest request or answer. Default 64 KiB: sessions are for small control messages. Longer frames
+    /// close the session before they are read.
     pub message_bytes_max: usize,
     /// Calls in flight per session and direction. Default 256. More are refused, not queued.
     pub calls_in_flight_max: u32,

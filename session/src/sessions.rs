@@ -22,7 +22,7 @@ use super::handshake::{Handshakes, facade_group, node_and_host};
 use super::lane::{Lane, NotSent};
 use super::limits::Limits;
 use super::stream::QuicStream;
-use super::table::{Closed, DownReason, Session, Table};
+use super::table::{CloseOutcome, DownReason, Session, Table};
 
 /// ractor_cluster's cookie, the same in every process. It only keeps stray connections to the loopback
 /// listener from completing a handshake; the transport does the authentication.
@@ -163,13 +163,13 @@ impl Shared {
         let closed = session.close(reason.clone());
         self.table.remove(session);
         match closed {
-            Closed::WhileUp => self.tell(Event::Down(session.identity.clone(), reason)),
-            Closed::WhileOpening => self.tell(Event::Refused(session.identity.clone(), reason)),
-            Closed::Before => {}
+            CloseOutcome::WhileUp => self.emit(Event::Down(session.identity.clone(), reason)),
+            CloseOutcome::WhileOpening => self.emit(Event::Refused(session.identity.clone(), reason)),
+            CloseOutcome::AlreadyClosed => {}
         }
     }
 
-    pub(super) fn tell(&self, event: Event) {
+    pub(super) fn emit(&self, event: Event) {
         self.changes.send_modify(|number| *number += 1);
         if self.events.try_send(event).is_err() {
             self.counters.events_dropped.add_one();
@@ -193,9 +193,9 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Starts the facade and the node server as `own`. `handler` is given each request with the verified identity
-    /// of its sender and returns the answer; for casts the answer is dropped. It is first polled where the request is
-    /// read, so it must not block; one that answers at once costs no task.
+    /// Starts the facade and the node server as `own`. `handler` is given each request with the verified
+    /// identity of its sender and returns the answer; for casts the answer is dropped. It is first polled
+    /// where the request is read, so it must not block; one that answers at once costs no task.
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.
@@ -345,8 +345,8 @@ impl Sessions {
         }
     }
 
-    /// Sends a request without waiting for an answer; it arrives at most once, or not at all. The peer drops it
-    /// if its handler takes longer than `timeout`.
+    /// Sends a request without waiting for an answer; it arrives at most once, or not at all. The peer drops
+    /// it if its handler takes longer than `timeout`.
     ///
     /// # Errors
     /// [`CallError`] if it was not sent.
@@ -361,7 +361,7 @@ impl Sessions {
 
     /// Subscribes to sessions coming up or ending.
     #[must_use]
-    pub fn follow(&self) -> watch::Receiver<u64> {
+    pub fn subscribe_changes(&self) -> watch::Receiver<u64> {
         self.shared.changes.subscribe()
     }
 

@@ -102,7 +102,7 @@ impl AsyncRead for Reader {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         for _ in 0..READS_PER_TURN {
-            this.sort_frames();
+            this.dispatch_frames();
             if !this.output.is_empty() {
                 let count = this.output.len().min(out.remaining());
                 out.put_slice(&this.output.split_to(count));
@@ -123,7 +123,7 @@ impl AsyncRead for Reader {
 impl Reader {
     /// Takes complete frames out of the input. Frames of calls are handled here; the others go to
     /// ractor_cluster.
-    fn sort_frames(&mut self) {
+    fn dispatch_frames(&mut self) {
         let frame_max = (self.shared.limits.message_bytes_max + FRAME_OVERHEAD_MAX) as u64;
         while let Some(length) = cluster_wire::announced_len(&self.input) {
             if length > frame_max {
@@ -137,14 +137,14 @@ impl Reader {
                 return;
             }
             let frame = self.input.split_to(frame_len);
-            if !self.take(&frame[LENGTH_LEN..]) {
+            if !self.try_handle(&frame[LENGTH_LEN..]) {
                 self.output.extend_from_slice(frame.chunk());
             }
         }
     }
 
     /// Handles a frame if it belongs to a call between facades. Returns `true` in that case.
-    fn take(&self, payload: &[u8]) -> bool {
+    fn try_handle(&self, payload: &[u8]) -> bool {
         let own = self.shared.facade_pid();
         match cluster_wire::decode(payload) {
             Some(Message::Reply { tag, what, .. }) if tag >= OWN_TAGS => {

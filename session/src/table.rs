@@ -57,9 +57,9 @@ pub(super) enum Phase {
 
 /// The phase that a session was in when it was closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Closed {
+pub(super) enum CloseOutcome {
     /// Closed already.
-    Before,
+    AlreadyClosed,
     /// Not open yet.
     WhileOpening,
     /// Open.
@@ -125,7 +125,7 @@ impl Session {
     }
 
     /// Returns `true` if requests with this session's binding are accepted.
-    pub(super) fn takes_requests(&self) -> bool {
+    pub(super) fn accepts_requests(&self) -> bool {
         matches!(&*lock(&self.phase), Phase::Named | Phase::Up(_))
     }
 
@@ -181,28 +181,28 @@ impl Session {
             return false;
         }
         *phase = Phase::Up(facade);
-        self.tell_outcome(Ok(()));
+        self.send_outcome(Ok(()));
         true
     }
 
     /// Closes the session for `reason`, unless it is already closed, and stops ractor_cluster's actor.
-    pub(super) fn close(&self, reason: DownReason) -> Closed {
+    pub(super) fn close(&self, reason: DownReason) -> CloseOutcome {
         let mut phase = lock(&self.phase);
         let closed = match *phase {
-            Phase::Closed => return Closed::Before,
-            Phase::Up(_) => Closed::WhileUp,
-            Phase::Opening | Phase::Named => Closed::WhileOpening,
+            Phase::Closed => return CloseOutcome::AlreadyClosed,
+            Phase::Up(_) => CloseOutcome::WhileUp,
+            Phase::Opening | Phase::Named => CloseOutcome::WhileOpening,
         };
         *phase = Phase::Closed;
         drop(phase);
-        self.tell_outcome(Err(reason));
+        self.send_outcome(Err(reason));
         lock(&self.calls).clear();
         self.lane.close();
         self.stop_actor();
         closed
     }
 
-    fn tell_outcome(&self, outcome: Result<(), DownReason>) {
+    fn send_outcome(&self, outcome: Result<(), DownReason>) {
         if let Some(opened) = lock(&self.opened).take() {
             // The caller of `attach` may have stopped waiting.
             let _ = opened.send(outcome);
@@ -303,12 +303,12 @@ mod tests {
     #[test]
     fn session_not_named_yet_or_closed_takes_no_requests_and_no_calls() {
         let session = session("1", 1, 1);
-        assert!(!session.takes_requests() && session.begin_call().is_none());
+        assert!(!session.accepts_requests() && session.begin_call().is_none());
         session.set_named();
-        assert!(session.takes_requests() && session.begin_call().is_none());
-        assert_eq!(session.close(DownReason::Detached), Closed::WhileOpening);
+        assert!(session.accepts_requests() && session.begin_call().is_none());
+        assert_eq!(session.close(DownReason::Detached), CloseOutcome::WhileOpening);
         session.set_named();
-        assert!(!session.takes_requests() && session.begin_call().is_none());
+        assert!(!session.accepts_requests() && session.begin_call().is_none());
     }
 
     #[test]
@@ -337,8 +337,8 @@ mod tests {
         let (opened, mut outcome) = oneshot::channel();
         let session =
             Session::new("1".to_owned(), identity, Binding([1; 16]), Lane::new(tokio::io::sink()), 1, opened);
-        assert_eq!(session.close(DownReason::HandshakeTimeout), Closed::WhileOpening);
-        assert_eq!(session.close(DownReason::Lost), Closed::Before);
+        assert_eq!(session.close(DownReason::HandshakeTimeout), CloseOutcome::WhileOpening);
+        assert_eq!(session.close(DownReason::Lost), CloseOutcome::AlreadyClosed);
         assert_eq!(outcome.try_recv(), Ok(Err(DownReason::HandshakeTimeout)));
     }
 }

@@ -9,7 +9,7 @@ mod peer;
 #[path = "sessions/stage.rs"]
 mod stage;
 
-use stage::Stage;
+use stage::Harness;
 
 /// Not a real test: the entry point of the peer processes that the other tests start.
 #[test]
@@ -22,7 +22,7 @@ fn peer_process() {
 
 #[test]
 fn call_crosses_processes_with_the_identity_of_the_certificate() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     assert_eq!(ann.ask("call bob 5000 echo:hello"), "answer ann said echo:hello");
     assert_eq!(bob.ask("call ann 5000 echo:welcome"), "answer bob said echo:welcome");
@@ -33,10 +33,10 @@ fn call_crosses_processes_with_the_identity_of_the_certificate() {
 
 #[test]
 fn peer_that_calls_itself_by_another_name_is_refused() {
-    let stage = Stage::new();
+    let stage = Harness::new();
     let (mut ann, mut bob) = (stage.peer_calling_itself("ann", "eve"), stage.peer("bob"));
     assert_eq!(bob.ask("expect ann"), "expecting");
-    ann.tell(&format!("dial {} bob", bob.port));
+    ann.send(&format!("dial {} bob", bob.port));
     bob.expect("attach-error ann WrongName");
     bob.expect("event Refused ann WrongName");
     ann.expect("attach-error bob");
@@ -46,7 +46,7 @@ fn peer_that_calls_itself_by_another_name_is_refused() {
 
 #[test]
 fn binding_of_another_connection_is_refused_and_counted() {
-    let stage = Stage::new();
+    let stage = Harness::new();
     let (mut ann, mut bob) = stage.pair();
     ann.dial(&mut bob);
     assert_eq!(ann.ask("forge bob 01 00000000000000000000000000000000 00001388 echo:me"), "raw 01");
@@ -67,7 +67,7 @@ fn binding_of_another_connection_is_refused_and_counted() {
 
 #[test]
 fn peer_that_joins_the_group_of_another_gets_none_of_its_calls() {
-    let stage = Stage::new();
+    let stage = Harness::new();
     let (mut ann, mut bob, mut eve) = (stage.peer("ann"), stage.peer("bob"), stage.peer("eve"));
     eve.dial(&mut bob);
     assert_eq!(eve.ask("pose-as ann"), "posed");
@@ -83,7 +83,7 @@ fn peer_that_joins_the_group_of_another_gets_none_of_its_calls() {
 
 #[test]
 fn bytes_that_are_no_request_are_refused_and_disturb_nobody() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     let binding = ann.ask("binding bob");
     assert_eq!(ann.ask("forge bob - - - "), "raw 02", "empty");
@@ -108,7 +108,7 @@ fn bytes_that_are_no_request_are_refused_and_disturb_nobody() {
 
 #[test]
 fn request_that_is_too_large_is_refused_before_it_is_sent() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     assert!(ann.ask("call bob 5000 pad:65537").starts_with("error TooLarge"));
     assert!(ann.ask("call bob 5000 pad:65536").starts_with("answer"));
@@ -116,7 +116,7 @@ fn request_that_is_too_large_is_refused_before_it_is_sent() {
 
 #[test]
 fn frame_beyond_the_frame_limit_ends_the_session() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     let binding = ann.ask("binding bob");
     assert_eq!(ann.ask(&format!("forge bob 01 {binding} 00001388 pad:200000")), "raw gone");
@@ -126,7 +126,7 @@ fn frame_beyond_the_frame_limit_ends_the_session() {
 
 #[test]
 fn call_without_answer_times_out_on_both_sides() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     assert_eq!(ann.ask("call bob 30 hang"), "error Timeout");
     bob.ask_until("counters", "refused_too_late: 1");
@@ -135,10 +135,10 @@ fn call_without_answer_times_out_on_both_sides() {
 
 #[test]
 fn calls_beyond_the_limit_are_refused_at_once_and_the_rest_goes_on() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     for _ in 0..256 {
-        ann.tell("call bob 60000 hang");
+        ann.send("call bob 60000 hang");
     }
     assert_eq!(ann.ask("call bob 60000 hang"), "error Busy");
     assert_eq!(bob.ask("call ann 5000 echo:other way"), "answer bob said echo:other way");
@@ -148,7 +148,7 @@ fn calls_beyond_the_limit_are_refused_at_once_and_the_rest_goes_on() {
 
 #[test]
 fn casts_faster_than_the_connection_are_refused_instead_of_queued() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     assert_eq!(ann.ask("flood bob"), "Busy");
     ann.ask_until("call bob 60000 echo:x", "answer ann said echo:x");
@@ -156,9 +156,9 @@ fn casts_faster_than_the_connection_are_refused_instead_of_queued() {
 
 #[test]
 fn killed_peer_fails_calls_in_flight_and_is_reported_down() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
-    let call = ann.tell("call bob 60000 hang");
+    let call = ann.send("call bob 60000 hang");
     bob.ask_until("list", "calls_in: 1");
     bob.kill();
     assert_eq!(ann.outcome(call), "error PeerGone");
@@ -168,7 +168,7 @@ fn killed_peer_fails_calls_in_flight_and_is_reported_down() {
 
 #[test]
 fn killed_peer_fails_short_calls_within_their_timeout() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     bob.kill();
     // The timeout is shorter than the connection's idle timeout, so ann does not know yet that bob is dead.
@@ -178,7 +178,7 @@ fn killed_peer_fails_short_calls_within_their_timeout() {
 
 #[test]
 fn detached_session_ends_on_both_sides_and_a_new_one_takes_its_place() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     assert_eq!(ann.ask("detach bob"), "detached");
     ann.expect("event Down bob Detached");
@@ -189,7 +189,7 @@ fn detached_session_ends_on_both_sides_and_a_new_one_takes_its_place() {
 
 #[test]
 fn newer_connection_replaces_the_older_one() {
-    let (mut ann, mut bob) = Stage::new().pair();
+    let (mut ann, mut bob) = Harness::new().pair();
     for round in 0..5 {
         ann.dial(&mut bob);
         if round > 0 {
@@ -202,7 +202,7 @@ fn newer_connection_replaces_the_older_one() {
 
 #[test]
 fn stranger_on_the_loopback_listener_is_turned_away() {
-    let (mut ann, _bob) = Stage::new().pair();
+    let (mut ann, _bob) = Harness::new().pair();
     let port = ann.ask("listener").parse().unwrap();
     let mut stranger = std::net::TcpStream::connect((std::net::Ipv4Addr::LOCALHOST, port)).unwrap();
     stranger.set_read_timeout(Some(stage::PATIENCE)).unwrap();

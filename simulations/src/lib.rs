@@ -8,7 +8,8 @@
 //! | [`schedules`] | placement only | crashes between any two outputs; lost, repeated and late messages |
 //! | [`membership`] | membership only | failure detection and gossip among thousands of members |
 //!
-//! No run depends on a clock, a thread id or a hash map's order: the same seed gives the same event log to the byte.
+//! No run depends on a clock, a thread id or a hash map's order: the same seed gives the same event log to
+//! the byte.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod engine;

@@ -5,15 +5,16 @@ use std::ops::Range;
 use std::process::Command;
 
 use codeco_simulations::fleet::{
-    Batch, Planted, Playing, Scenario, builtin_called, run, run_seeds, shrink, written_out,
+    Batch, PlantedDefect, Scenario, SimulationOptions, builtin_by_name, run, run_seeds, shrink,
+    with_explicit_acts,
 };
 
 fn scenario(name: &str) -> Scenario {
-    builtin_called(name).unwrap().unwrap()
+    builtin_by_name(name).unwrap().unwrap()
 }
 
-fn keep_every_promise(scenario: &Scenario, seeds: Range<u64>) -> Batch {
-    let batch = run_seeds(scenario, seeds, 2, Playing::default(), &|_| {})
+fn assert_invariants_hold(scenario: &Scenario, seeds: Range<u64>) -> Batch {
+    let batch = run_seeds(scenario, seeds, 2, SimulationOptions::default(), &|_| {})
         .unwrap_or_else(|failure| panic!("{failure}"));
     print!("{}", batch.counts);
     batch
@@ -21,7 +22,7 @@ fn keep_every_promise(scenario: &Scenario, seeds: Range<u64>) -> Batch {
 
 #[test]
 fn fleets_under_chaos_keep_every_promise() {
-    let counts = keep_every_promise(&scenario("chaos"), 0..4).counts;
+    let counts = assert_invariants_hold(&scenario("chaos"), 0..4).counts;
     assert!(counts.moves > 0 && counts.takeovers > 0);
 }
 
@@ -46,7 +47,7 @@ fn clusters_cut_off_beyond_lost_after_have_two_copies_brought_back_to_one() {
     ";
     let cuts = Scenario::parse("cuts", text).unwrap();
     for seed in 0..2 {
-        let counts = keep_every_promise(&cuts, seed..seed + 1).counts;
+        let counts = assert_invariants_hold(&cuts, seed..seed + 1).counts;
         assert!(counts.clusters_lost > 0 && counts.reconciled > 0, "seed {seed}");
     }
 }
@@ -54,43 +55,45 @@ fn clusters_cut_off_beyond_lost_after_have_two_copies_brought_back_to_one() {
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn fleets_of_two_dozen_seeds_under_chaos_keep_every_promise() {
-    let counts = keep_every_promise(&scenario("chaos"), 0..24).counts;
+    let counts = assert_invariants_hold(&scenario("chaos"), 0..24).counts;
     assert!(counts.moves > 0 && counts.takeovers > 0 && counts.reconciled > 0);
 }
 
 /// Runs `seeds` twice and compares the results. Also runs `sampled_seed` with and without sampling.
-fn are_the_same_when_played_again(seeds: Range<u64>, looked_at: u64) {
+fn assert_deterministic(seeds: Range<u64>, sampled_seed: u64) {
     let chaos = scenario("chaos");
-    let one = run_seeds(&chaos, seeds.clone(), 1, Playing::default(), &|_| {}).unwrap();
-    let three = run_seeds(&chaos, seeds, 3, Playing::default(), &|_| {}).unwrap();
+    let one = run_seeds(&chaos, seeds.clone(), 1, SimulationOptions::default(), &|_| {}).unwrap();
+    let three = run_seeds(&chaos, seeds, 3, SimulationOptions::default(), &|_| {}).unwrap();
     assert_eq!((one.digest, &one.counts), (three.digest, &three.counts));
-    let alone = run(&chaos, looked_at, Playing::default()).unwrap();
-    let sampled = run(&chaos, looked_at, Playing { sample_s: 1.0, ..Playing::default() }).unwrap();
+    let alone = run(&chaos, sampled_seed, SimulationOptions::default()).unwrap();
+    let sampled =
+        run(&chaos, sampled_seed, SimulationOptions { sample_s: 1.0, ..SimulationOptions::default() })
+            .unwrap();
     assert_eq!(alone.counts.placements, sampled.counts.placements, "being looked at changes nothing");
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn fleet_played_again_is_the_same_to_the_byte_however_many_are_played_at_a_time() {
-    are_the_same_when_played_again(5..6, 5);
+    assert_deterministic(5..6, 5);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn fleets_of_more_seeds_played_again_are_the_same_to_the_byte() {
-    are_the_same_when_played_again(3..7, 5);
+    assert_deterministic(3..7, 5);
 }
 
 /// Environment variables that a run must not depend on.
-const SURROUNDINGS: [(&str, &str); 4] =
+const ENVIRONMENT: [(&str, &str); 4] =
     [("LANG", "tr_TR.UTF-8"), ("TZ", "Pacific/Apia"), ("RAYON_NUM_THREADS", "1"), ("HOME", "/")];
 
-/// The variable with the seed whose digest a process started by [`is_the_same_in`] prints.
+/// The variable with the seed whose digest a process started by [`assert_same_digest_in`] prints.
 const DIGEST_OF: &str = "CODECO_FLEET_DIGEST_OF";
 
 /// Runs a seed here and in a child process that has only the given environment, and compares the digests.
-fn is_the_same_in(surroundings: &[(&str, &str)]) {
-    let here = run(&scenario("chaos"), 2, Playing::default()).unwrap().digest;
+fn assert_same_digest_in(surroundings: &[(&str, &str)]) {
+    let here = run(&scenario("chaos"), 2, SimulationOptions::default()).unwrap().digest;
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "fleet::fleet_is_the_same_in_other_surroundings", "--ignored", "--nocapture"]);
     command.env_clear().env(DIGEST_OF, "2").envs(surroundings.iter().copied());
@@ -103,37 +106,40 @@ fn is_the_same_in(surroundings: &[(&str, &str)]) {
 #[ignore = "full tier: .ci/run"]
 fn fleet_is_the_same_in_other_surroundings() {
     if let Ok(seed) = std::env::var(DIGEST_OF) {
-        let outcome = run(&scenario("chaos"), seed.parse().unwrap(), Playing::default()).unwrap();
+        let outcome = run(&scenario("chaos"), seed.parse().unwrap(), SimulationOptions::default()).unwrap();
         println!("digest {:016x}", outcome.digest);
         return;
     }
-    is_the_same_in(&SURROUNDINGS);
+    assert_same_digest_in(&ENVIRONMENT);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn fleet_is_the_same_whichever_of_its_surroundings_is_another() {
-    for surrounding in SURROUNDINGS {
-        is_the_same_in(&[surrounding]);
+    for surrounding in ENVIRONMENT {
+        assert_same_digest_in(&[surrounding]);
     }
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn planted_ledger_that_forgets_to_sync_is_found_and_shrunk_to_a_replay() {
-    let playing = Playing { planted: Some(Planted::LedgerForgetsToSync), ..Playing::default() };
+    let playing = SimulationOptions {
+        planted: Some(PlantedDefect::LedgerForgetsToSync),
+        ..SimulationOptions::default()
+    };
     let chaos = scenario("chaos");
     let failure = run_seeds(&chaos, 0..4, 1, playing, &|_| {}).unwrap_err();
     assert!(failure.violation.to_string().starts_with("journal: what was promised"), "{failure}");
     let shrunk = shrink(&chaos, &failure, playing).unwrap();
-    let before = written_out(&chaos, failure.seed);
+    let before = with_explicit_acts(&chaos, failure.seed);
     assert!(shrunk.scenario.acts.len() * 4 < before.acts.len(), "{:?}", shrunk.scenario.acts);
     // The shrunk scenario can be read back from TOML and fails in the same way.
     let read = Scenario::parse("shrunk", &shrunk.scenario.to_toml().unwrap()).unwrap();
     assert_eq!(read, shrunk.scenario);
     let again = run(&read, failure.seed, playing).unwrap_err();
     assert_eq!(again.violation.invariant, failure.violation.invariant);
-    assert!(run(&read, failure.seed, Playing::default()).is_ok(), "without the defect it holds");
+    assert!(run(&read, failure.seed, SimulationOptions::default()).is_ok(), "without the defect it holds");
 }
 
 /// Run with `-- --include-ignored --nocapture` to print the findings.
@@ -142,8 +148,8 @@ fn planted_ledger_that_forgets_to_sync_is_found_and_shrunk_to_a_replay() {
 fn long_planted_defects_are_each_found_within_two_hundred_seeds_and_shrunk() {
     let chaos = scenario("chaos");
     let mut missed = Vec::new();
-    for planted in Planted::ALL {
-        let playing = Playing { planted: Some(planted), ..Playing::default() };
+    for planted in PlantedDefect::ALL {
+        let playing = SimulationOptions { planted: Some(planted), ..SimulationOptions::default() };
         let Err(failure) = run_seeds(&chaos, 0..200, 2, playing, &|_| {}) else {
             missed.push(planted);
             continue;
@@ -151,7 +157,7 @@ fn long_planted_defects_are_each_found_within_two_hundred_seeds_and_shrunk() {
         let violation = failure.violation.to_string();
         let first: String =
             violation.lines().take(2).collect::<Vec<_>>().join(" / ").chars().take(240).collect();
-        let without = run(&chaos, failure.seed, Playing::default()).is_ok();
+        let without = run(&chaos, failure.seed, SimulationOptions::default()).is_ok();
         let shrunk = shrink(&chaos, &failure, playing).map(|s| {
             let fleet = &s.scenario.fleet;
             (s.scenario.acts.len(), fleet.clusters, fleet.nodes, s.tries)
@@ -168,7 +174,7 @@ fn long_planted_defects_are_each_found_within_two_hundred_seeds_and_shrunk() {
 #[test]
 fn channels_that_no_declared_link_carries_are_no_broken_promise() {
     let scenario = Scenario::parse("bare", "[[clusters]]\n").unwrap();
-    keep_every_promise(&scenario, 1..4);
+    assert_invariants_hold(&scenario, 1..4);
 }
 
 #[test]
@@ -193,5 +199,5 @@ fn topology_in_latin_1_with_a_doctype_is_read_beside_a_scenario_from_windows() {
 /// A move is ordered, the order is lost, the brake engages, and the new node comes back without the replica.
 #[test]
 fn replica_that_left_its_node_before_a_brake_is_not_held_for_that_node() {
-    keep_every_promise(&scenario("chaos"), 1_798_274_075_005_965..1_798_274_075_005_966);
+    assert_invariants_hold(&scenario("chaos"), 1_798_274_075_005_965..1_798_274_075_005_966);
 }

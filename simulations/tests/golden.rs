@@ -9,7 +9,9 @@
 
 use std::path::PathBuf;
 
-use codeco_simulations::fleet::{Planted, Playing, Scenario, builtin_called, run, run_seeds};
+use codeco_simulations::fleet::{
+    PlantedDefect, Scenario, SimulationOptions, builtin_by_name, run, run_seeds,
+};
 use serde::{Deserialize, Serialize};
 
 const HEAD: &str = "# Written by `CODECO_RENEW_GOLDEN=1 cargo test --release -p codeco-simulations --test simulator golden -- --include-ignored`.\n\n";
@@ -21,7 +23,7 @@ const RUNS: [(&str, u64); 2] = [("calm", 1), ("chaos", 1)];
 #[serde(deny_unknown_fields)]
 struct Golden {
     runs: Vec<Run>,
-    planted: Vec<Found>,
+    planted: Vec<DefectSeed>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -33,22 +35,22 @@ struct Run {
 
 /// The first seed of `chaos` that finds a defect.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Found {
-    defect: Planted,
+struct DefectSeed {
+    defect: PlantedDefect,
     seed: u64,
 }
 
 /// Returns the start of the message of the invariant that a defect violates first.
-fn broken_by(defect: Planted) -> &'static str {
+fn broken_by(defect: PlantedDefect) -> &'static str {
     match defect {
-        Planted::LedgerForgetsToSync => "journal: what was promised",
-        Planted::LeadSkipsTheWait | Planted::LeaseFromReceipt => {
+        PlantedDefect::LedgerForgetsToSync => "journal: what was promised",
+        PlantedDefect::LeadSkipsTheWait | PlantedDefect::LeaseFromReceipt => {
             "I2: a fence replica runs on at most one node"
         }
-        Planted::MergeIgnoresTheIncarnation => "views: what is known of a member",
-        Planted::ClosedIsForgotten => "I2: an attempt that its node calls closed",
-        Planted::ReconnectDropsUnlisted => "I6: what runs is stopped only by a newer decision",
-        Planted::BrakeIsOff => "brakes:",
+        PlantedDefect::MergeIgnoresTheIncarnation => "views: what is known of a member",
+        PlantedDefect::ClosedIsForgotten => "I2: an attempt that its node calls closed",
+        PlantedDefect::ReconnectDropsUnlisted => "I6: what runs is stopped only by a newer decision",
+        PlantedDefect::BrakeIsOff => "brakes:",
     }
 }
 
@@ -57,27 +59,28 @@ fn path() -> PathBuf {
 }
 
 fn scenario(name: &str) -> Scenario {
-    builtin_called(name).unwrap().unwrap()
+    builtin_by_name(name).unwrap().unwrap()
 }
 
-fn played() -> Vec<Run> {
+fn golden_runs() -> Vec<Run> {
     let play = |(name, seed): (&str, u64)| {
-        let outcome =
-            run(&scenario(name), seed, Playing::default()).unwrap_or_else(|error| panic!("{error}"));
+        let outcome = run(&scenario(name), seed, SimulationOptions::default())
+            .unwrap_or_else(|error| panic!("{error}"));
         Run { scenario: name.to_owned(), seed, digest: format!("{:016x}", outcome.digest) }
     };
     RUNS.into_iter().map(play).collect()
 }
 
 /// Returns the first seed that violates the expected invariant with `defect` and passes without it.
-fn find(defect: Planted) -> Found {
-    let (chaos, playing) = (scenario("chaos"), Playing { planted: Some(defect), ..Playing::default() });
+fn find(defect: PlantedDefect) -> DefectSeed {
+    let (chaos, playing) =
+        (scenario("chaos"), SimulationOptions { planted: Some(defect), ..SimulationOptions::default() });
     let mut next = 0;
     while next < 200 {
         let Err(failure) = run_seeds(&chaos, next..200, 2, playing, &|_| {}) else { break };
         let found = failure.violation.to_string().starts_with(broken_by(defect));
-        if found && run(&chaos, failure.seed, Playing::default()).is_ok() {
-            return Found { defect, seed: failure.seed };
+        if found && run(&chaos, failure.seed, SimulationOptions::default()).is_ok() {
+            return DefectSeed { defect, seed: failure.seed };
         }
         next = failure.seed + 1;
     }
@@ -86,7 +89,8 @@ fn find(defect: Planted) -> Found {
 
 fn golden() -> Golden {
     if std::env::var_os("CODECO_RENEW_GOLDEN").is_some() {
-        let golden = Golden { runs: played(), planted: Planted::ALL.into_iter().map(find).collect() };
+        let golden =
+            Golden { runs: golden_runs(), planted: PlantedDefect::ALL.into_iter().map(find).collect() };
         std::fs::write(path(), HEAD.to_owned() + &toml::to_string(&golden).unwrap()).unwrap();
     }
     toml::from_str(&std::fs::read_to_string(path()).unwrap()).unwrap()
@@ -98,14 +102,14 @@ fn golden_runs_and_planted_defects_come_out_as_they_did() {
     let golden = golden();
     assert_eq!(
         golden.runs,
-        played(),
+        golden_runs(),
         "behaviour has changed; if it was meant to, renew golden.toml (see the top)"
     );
-    let planted: Vec<Planted> = golden.planted.iter().map(|found| found.defect).collect();
-    assert_eq!(planted, Planted::ALL);
+    let planted: Vec<PlantedDefect> = golden.planted.iter().map(|found| found.defect).collect();
+    assert_eq!(planted, PlantedDefect::ALL);
     let chaos = scenario("chaos");
-    for Found { defect, seed } in golden.planted {
-        let playing = Playing { planted: Some(defect), ..Playing::default() };
+    for DefectSeed { defect, seed } in golden.planted {
+        let playing = SimulationOptions { planted: Some(defect), ..SimulationOptions::default() };
         let failure = run(&chaos, seed, playing).expect_err("a planted defect is found");
         let violation = failure.violation.to_string();
         assert!(violation.starts_with(broken_by(defect)), "{defect:?}, seed {seed}: {violation}");

@@ -8,65 +8,66 @@ use codeco_simulations::schedules::{Chore, run};
 
 /// Asserts that a rule is needed. The search starts at seed `first` and wraps around. A seed known to fail
 /// saves seconds; any other start gives the same result.
-fn is_needed(rule: Rule, chore: Chore, promise: Invariant, first: u64) {
-    let seeds = (first..1_000).chain(0..first).filter(|seed| Chore::of(*seed) == Some(chore));
-    let mut failures = seeds.filter_map(|seed| rule.left_out(|| run(seed, false)).err());
-    let failure = failures.find(|failure| failure.violation.invariant == promise).expect("a broken promise");
+fn assert_rule_is_needed(rule: Rule, chore: Chore, invariant: Invariant, first: u64) {
+    let seeds = (first..1_000).chain(0..first).filter(|seed| Chore::for_seed(*seed) == Some(chore));
+    let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| run(seed, false)).err());
+    let failure =
+        failures.find(|failure| failure.violation.invariant == invariant).expect("a broken promise");
     println!("without {rule:?}: {failure}");
     run(failure.seed, false).unwrap_or_else(|failure| panic!("also with the rule: {failure}"));
 }
 
 #[test]
 fn copied_disk_runs_twice_unless_the_earlier_life_is_waited_out() {
-    is_needed(Rule::EarlierLifeIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 16);
+    assert_rule_is_needed(Rule::EarlierLifeIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 16);
 }
 
 #[test]
 fn clone_without_a_journal_runs_twice_unless_an_unseen_end_is_waited_out() {
-    is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 48);
+    assert_rule_is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 48);
 }
 
 #[test]
 fn lost_site_runs_twice_unless_a_cold_start_asks() {
-    is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single, 179);
+    assert_rule_is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single, 179);
 }
 
 #[test]
 fn shortened_lease_runs_twice_unless_the_longest_counts() {
-    is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 769);
+    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 769);
 }
 
 #[test]
 fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
-    is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 17);
+    assert_rule_is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 17);
 }
 
 #[test]
 fn changed_policy_runs_twice_unless_that_of_the_copy_counts() {
-    is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 98);
+    assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 98);
 }
 
 #[test]
 fn second_home_runs_twice_unless_leads_compare_names() {
-    is_needed(Rule::NameHasOneCopy, Chore::SecondHome, Invariant::Single, 23);
+    assert_rule_is_needed(Rule::NameHasOneCopy, Chore::SecondHome, Invariant::Single, 23);
 }
 
 #[test]
 fn second_home_stays_for_good_unless_it_gives_way() {
-    is_needed(Rule::LaterHomeGivesWay, Chore::SecondHome, Invariant::Converges, 7);
+    assert_rule_is_needed(Rule::LaterHomeGivesWay, Chore::SecondHome, Invariant::Converges, 7);
 }
 
 #[test]
 fn restored_home_brings_back_the_deleted_unless_it_asks_its_keepers() {
-    is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted, 37);
+    assert_rule_is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted, 37);
 }
 
 #[test]
 fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
-    is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 22);
+    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 22);
 }
 
 #[test]
 fn restored_home_runs_twice_beside_a_site_that_is_late_unless_it_calls_the_roll() {
-    is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 534);
+    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 534);
 }

@@ -3,7 +3,9 @@
 
 use std::ops::Range;
 
-use codeco_simulations::fleet::{Playing, Scenario, builtin_called, run, run_seeds, written_out};
+use codeco_simulations::fleet::{
+    Scenario, SimulationOptions, builtin_by_name, run, run_seeds, with_explicit_acts,
+};
 
 const USE_CASES: [&str; 6] = [
     "agv-control",
@@ -15,21 +17,21 @@ const USE_CASES: [&str; 6] = [
 ];
 
 fn scenario(name: &str) -> Scenario {
-    builtin_called(name).unwrap().unwrap()
+    builtin_by_name(name).unwrap().unwrap()
 }
 
-fn are_within_their_kpis(seeds: Range<u64>) {
+fn assert_all_meet_kpis(seeds: Range<u64>) {
     std::thread::scope(|scope| {
         for name in USE_CASES {
             let seeds = seeds.clone();
-            scope.spawn(move || is_within_its_kpis(name, seeds));
+            scope.spawn(move || assert_meets_kpis(name, seeds));
         }
     });
 }
 
-fn is_within_its_kpis(name: &str, seeds: Range<u64>) {
+fn assert_meets_kpis(name: &str, seeds: Range<u64>) {
     let scenario = scenario(name);
-    let batch = run_seeds(&scenario, seeds, 1, Playing::default(), &|_| {});
+    let batch = run_seeds(&scenario, seeds, 1, SimulationOptions::default(), &|_| {});
     let batch = batch.unwrap_or_else(|failure| panic!("{name}: {failure}"));
     assert_eq!(batch.kpis.len(), scenario.kpis.len(), "{name}");
     for (figure, values) in &batch.kpis {
@@ -39,22 +41,22 @@ fn is_within_its_kpis(name: &str, seeds: Range<u64>) {
 
 #[test]
 fn use_cases_are_within_their_kpis() {
-    are_within_their_kpis(0..1);
+    assert_all_meet_kpis(0..1);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn use_cases_of_more_seeds_are_within_their_kpis() {
-    are_within_their_kpis(0..2);
+    assert_all_meet_kpis(0..2);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn use_case_written_out_is_the_same_run_and_needs_no_other_file() {
     let scenario = scenario("media-streaming");
-    let text = written_out(&scenario, 3).to_toml().unwrap();
+    let text = with_explicit_acts(&scenario, 3).to_toml().unwrap();
     let read = Scenario::parse("written", &text).unwrap();
-    let playing = Playing::default();
+    let playing = SimulationOptions::default();
     assert_eq!(run(&read, 3, playing).unwrap().digest, run(&scenario, 3, playing).unwrap().digest);
 }
 
@@ -73,7 +75,7 @@ fn use_case_with_a_kpi_that_cannot_be_met_fails_and_names_it() {
             if let Some(route) = impossible.apps.iter_mut().find_map(|app| app.route.as_mut()) {
                 route.every_s = (2.0, 4.0);
             }
-            let failure = run(&impossible, 1, Playing::default()).unwrap_err();
+            let failure = run(&impossible, 1, SimulationOptions::default()).unwrap_err();
             let told = failure.violation.to_string();
             assert!(told.starts_with("KPI: ") && told.contains(&about), "{name}: {told}");
         }

@@ -16,10 +16,10 @@
 // Replica and node numbers are stored as u32, and used as usize for indexing.
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
-mod homeward;
-mod nodes;
-mod room;
+mod make_room;
 mod targets;
+mod to_origin;
+mod whole_nodes;
 
 use std::sync::Arc;
 
@@ -28,28 +28,28 @@ use fastrand::Rng;
 use super::problem::Problem;
 use super::state::State;
 use super::tables::Tables;
-use homeward::Near;
 use targets::Targets;
+use to_origin::DistanceIndex;
 
 /// Weight of group steps, out of 256; they are taken only if rules connect services.
-const KINS: u8 = 5;
-const ROOMS: u8 = 20;
+const GROUP_STEPS: u8 = 5;
+const MAKE_ROOM_STEPS: u8 = 20;
 /// Out of 256, the share of group, make-room and shift steps together. The rest are swaps.
-const MOVES: u8 = 115;
+const SWAP_THRESHOLD: u8 = 115;
 /// Out of 256 make-room steps, the number that become refills if the replica already fits.
 const REFILLS: u8 = 64;
 /// Boosts group steps in small problems with channels: their weight is multiplied by 1 + this / replicas.
-const KINS_FEW: usize = 256;
+const GROUP_BOOST: usize = 256;
 /// Maximum number of replicas in a group step.
-const KIN: usize = 6;
+const GROUP_MAX: usize = 6;
 /// Out of 256 steps, the number that pick a replica by size, and from a costly node. The rest pick uniformly.
-const LARGE: u8 = 64;
-const COSTLY: u8 = 64;
+const PICK_BY_SIZE: u8 = 64;
+const PICK_FROM_COSTLY: u8 = 64;
 /// Out of 256 displaced replicas, the number sent back to their origin, with and without transient resources.
 /// A moved replica's transient resources block its origin until it returns, and a random target is almost
 /// never the origin.
-const HOMEWARD_LEAVING: u8 = 251;
-const HOMEWARD: u8 = 26;
+const TO_ORIGIN_IF_TRANSIENT: u8 = 251;
+const TO_ORIGIN: u8 = 26;
 /// Out of 256 displaced replicas, the number sent nearer to their origin once loads are nearly optimal.
 const NEARER: u8 = 128;
 /// Maximum toll: an extra cost for leaving the origin, as a multiple of the temperature.
@@ -59,9 +59,9 @@ const NEARER: u8 = 128;
 /// toll is the replica's share of an average node's free room, capped at this value. The cap exists because
 /// the largest replicas matter most, and a higher toll would hold them at their origin until it is too cold
 /// to move them.
-const TOLL_MOST: f32 = 1.0;
+const TOLL_MAX: f32 = 1.0;
 /// Number of nodes or swap partners sampled to find one with room. Most are full, and checking that is cheap.
-const LOOKS: usize = 8;
+const SAMPLES: usize = 8;
 /// Average number of entries per replica in the size-weighted lottery.
 const TICKETS: usize = 8;
 /// Maximum number of lottery entries, to stay in a fast CPU cache. With many replicas only the larger ones
@@ -70,7 +70,7 @@ const TICKETS_MAX: usize = 1 << 14;
 /// Size of the precomputed table of acceptance thresholds (logarithms of probabilities).
 const CHANCES: u64 = 1_024;
 /// Number of consecutive steps of one kind, which avoids branch mispredictions.
-const ROW: u32 = 8;
+const STEPS_IN_A_ROW: u32 = 8;
 
 /// Initial temperature, as a share of the mean replica size; and final temperature, as a share of that size
 /// divided by the number of replicas.
@@ -83,8 +83,8 @@ const COLDEST: f64 = 0.001;
 const CHANGES: (f64, f64) = (0.3, 0.03);
 /// Out of 256 steps, the number that move whole nodes if each has one replica. With more replicas such steps
 /// are slower, and rarer.
-const NODES: usize = 160;
-const NODES_MOST: usize = 16;
+const NODE_STEPS: usize = 160;
+const NODE_STEPS_MAX: usize = 16;
 
 /// A walk through the placements of a problem.
 pub(super) trait Walk: Send {
@@ -121,14 +121,14 @@ pub(super) struct Annealing<const W: usize> {
     chances: Vec<f32>,
     /// Base-2 logarithm of the number of replicas.
     doublings: u32,
-    homeward: u8,
-    kins: u8,
-    /// See [`NODES`].
-    wholes: u8,
+    to_origin: u8,
+    group_steps: u8,
+    /// See [`NODE_STEPS`].
+    node_steps: u8,
     /// True if the problem has transient resources.
-    leaving: bool,
+    has_transient: bool,
     targets: Targets,
-    /// Each replica's toll as a multiple of the temperature (see [`TOLL_MOST`]), and the temperature it is
+    /// Each replica's toll as a multiple of the temperature (see [`TOLL_MAX`]), and the temperature it is
     /// multiplied by.
     tolls: Vec<f32>,
     toll: f32,
@@ -148,7 +148,7 @@ pub(super) struct Annealing<const W: usize> {
     /// The result of [`Walk::settle`], and the lower bound on load and balance costs.
     settles: bool,
     least: i64,
-    near: Near,
+    near: DistanceIndex,
 }
 
 impl<const W: usize> Annealing<W> {
@@ -169,7 +169,7 @@ impl<const W: usize> Annealing<W> {
             problem.services.iter().any(|service| service.zones_min > 1 || !service.needs.is_empty());
         // A group step overfills nodes temporarily, and those amounts must not overflow.
         let most = problem.nodes.iter().flat_map(|node| &node.capacity).max().copied().unwrap_or(0) as usize;
-        let can_overfill = most * (KIN + 2) <= i32::MAX as usize;
+        let can_overfill = most * (GROUP_MAX + 2) <= i32::MAX as usize;
         let state = State::new(tables);
         // A problem without replicas has no steps either.
         let (size, change) = (sizes.iter().sum::<f64>() / sizes.len().max(1) as f64, mean_change(&state));
@@ -178,7 +178,7 @@ impl<const W: usize> Annealing<W> {
         } else {
             (HOT * size, size * COLDEST.min(COLD / sizes.len().max(1) as f64))
         };
-        let costly = nodes::costly(&state);
+        let costly = whole_nodes::costly(&state);
         Self {
             rng: Rng::with_seed(seed),
             by_size,
@@ -187,26 +187,26 @@ impl<const W: usize> Annealing<W> {
             lottery: lottery(&sizes),
             doublings: sizes.len().max(2).ilog2(),
             chances: (0..CHANCES).map(|at| -((at as f32 + 0.5) / CHANCES as f32).ln()).collect(),
-            homeward: if leaving { HOMEWARD_LEAVING } else { HOMEWARD },
+            to_origin: if leaving { TO_ORIGIN_IF_TRANSIENT } else { TO_ORIGIN },
             // With few replicas on full nodes, several must often move at once. With many that is rare,
             // unless they have channels.
-            kins: match (has_rules, problem.channels.is_empty()) {
+            group_steps: match (has_rules, problem.channels.is_empty()) {
                 _ if !can_overfill => 0,
-                (_, false) => KINS * (1 + KINS_FEW / sizes.len().max(64)) as u8,
-                (true, true) => (KINS as usize * 128 / sizes.len().max(14)).max(1) as u8,
+                (_, false) => GROUP_STEPS * (1 + GROUP_BOOST / sizes.len().max(64)) as u8,
+                (true, true) => (GROUP_STEPS as usize * 128 / sizes.len().max(14)).max(1) as u8,
                 (false, true) => 0,
             },
-            wholes: if state.nodes_cost_idle() {
-                (NODES * state.nodes() / sizes.len().max(1)).clamp(1, NODES_MOST) as u8
+            node_steps: if state.has_idle_costs() {
+                (NODE_STEPS * state.nodes() / sizes.len().max(1)).clamp(1, NODE_STEPS_MAX) as u8
             } else {
                 0
             },
-            leaving,
+            has_transient: leaving,
             targets: Targets::new(&state),
             tolls: if leaving {
-                state.volumes().map(|volume| volume.min(TOLL_MOST)).collect()
+                state.transient_shares().map(|volume| volume.min(TOLL_MAX)).collect()
             } else {
-                vec![TOLL_MOST; state.replicas()]
+                vec![TOLL_MAX; state.replicas()]
             },
             toll: 0.0,
             best: before.to_vec(),
@@ -218,20 +218,20 @@ impl<const W: usize> Annealing<W> {
             above_mean: Vec::new(),
             settles: false,
             least: problem.least_load(),
-            near: Near::default(),
+            near: DistanceIndex::default(),
             state,
         }
     }
 
     #[inline(always)]
     fn steps(&mut self, steps: u32, temperature: f64) {
-        for _ in 0..steps / ROW {
-            let dice = Dice(self.rng.u64(..));
-            let (kind, choice, moves_nodes) = (dice.byte(0), dice.byte(1), dice.byte(2) < self.wholes);
-            for _ in 0..ROW {
+        for _ in 0..steps / STEPS_IN_A_ROW {
+            let dice = RandomBits(self.rng.u64(..));
+            let (kind, choice, moves_nodes) = (dice.byte(0), dice.byte(1), dice.byte(2) < self.node_steps);
+            for _ in 0..STEPS_IN_A_ROW {
                 let replica =
-                    if self.settles && choice >= NEARER { self.any_away() } else { self.pick(choice) };
-                let dice = Dice(self.rng.u64(..));
+                    if self.settles && choice >= NEARER { self.any_displaced() } else { self.pick(choice) };
+                let dice = RandomBits(self.rng.u64(..));
                 let limit = (temperature * f64::from(self.chances[dice.chance()])) as i64;
                 if moves_nodes {
                     self.move_nodes(limit);
@@ -243,22 +243,22 @@ impl<const W: usize> Annealing<W> {
     }
 
     #[inline(always)]
-    fn step(&mut self, kind: u8, replica: usize, dice: Dice, limit: i64) {
-        let (here, home) = (self.state.at(replica), self.state.home(replica));
-        let is_homeward = here != home && dice.byte(0) < self.homeward;
-        let is_nearer = self.settles && here != home && dice.byte(1) < NEARER;
-        if kind < self.kins {
-            self.move_kin(replica, limit);
-        } else if kind < self.kins + ROOMS {
-            let to = if is_homeward { home } else { self.target(replica) };
-            if to != here && dice.byte(3) < REFILLS && self.state.fits(replica, to) {
+    fn step(&mut self, kind: u8, replica: usize, bits: RandomBits, limit: i64) {
+        let (here, origin) = (self.state.at(replica), self.state.origin(replica));
+        let is_returning = here != origin && bits.byte(0) < self.to_origin;
+        let is_nearer = self.settles && here != origin && bits.byte(1) < NEARER;
+        if kind < self.group_steps {
+            self.move_group(replica, limit);
+        } else if kind < self.group_steps + MAKE_ROOM_STEPS {
+            let to = if is_returning { origin } else { self.target(replica) };
+            if to != here && bits.byte(3) < REFILLS && self.state.fits(replica, to) {
                 self.refill(replica, to, limit);
             } else if to != here {
                 self.make_room(replica, to, limit);
             }
-        } else if kind < MOVES {
-            let to = match (is_homeward, is_nearer) {
-                (true, _) => Some(home),
+        } else if kind < SWAP_THRESHOLD {
+            let to = match (is_returning, is_nearer) {
+                (true, _) => Some(origin),
                 (false, true) => self.nearer_with_room(replica),
                 (false, false) => self.target_with_room(replica),
             };
@@ -266,10 +266,10 @@ impl<const W: usize> Annealing<W> {
                 self.state.try_shift(replica, to, limit - self.toll(replica, here, to));
             }
         } else {
-            let at_home = is_homeward && self.leaving && dice.byte(2) < 128;
-            for _ in 0..LOOKS {
+            let at_origin = is_returning && self.has_transient && bits.byte(2) < 128;
+            for _ in 0..SAMPLES {
                 let other =
-                    if is_nearer { self.nearer_partner(replica) } else { self.partner(replica, at_home) };
+                    if is_nearer { self.nearer_partner(replica) } else { self.partner(replica, at_origin) };
                 let other = other.filter(|other| self.state.at(*other) != here);
                 let Some(other) = other.filter(|other| self.state.swap_fits(replica, *other)) else {
                     continue;
@@ -292,8 +292,8 @@ impl<const W: usize> Annealing<W> {
     /// Returns the toll for a move: positive when a replica leaves its origin, and refunded when it returns.
     #[inline(always)]
     fn toll(&self, replica: usize, from: usize, to: usize) -> i64 {
-        let home = self.state.home(replica);
-        (self.toll * self.tolls[replica]) as i64 * (i64::from(to != home) - i64::from(from != home))
+        let origin = self.state.origin(replica);
+        (self.toll * self.tolls[replica]) as i64 * (i64::from(to != origin) - i64::from(from != origin))
     }
 
     /// Returns a random node that could hold the replica.
@@ -307,7 +307,7 @@ impl<const W: usize> Annealing<W> {
     /// Returns a random node that has room for the replica now, if sampling finds one.
     #[inline(always)]
     fn target_with_room(&mut self, replica: usize) -> Option<usize> {
-        (0..LOOKS).find_map(|_| {
+        (0..SAMPLES).find_map(|_| {
             let to = self.target(replica);
             (to != self.state.at(replica) && self.state.fits(replica, to)).then_some(to)
         })
@@ -319,12 +319,12 @@ impl<const W: usize> Annealing<W> {
     }
 
     #[inline(always)]
-    fn pick(&mut self, dice: u8) -> usize {
-        if dice < LARGE {
+    fn pick(&mut self, choice: u8) -> usize {
+        if choice < PICK_BY_SIZE {
             return self.lottery[self.rng.u64(..) as usize & (self.lottery.len() - 1)] as usize;
         }
-        if dice < LARGE + COSTLY {
-            let node = self.costly_node(dice & 1 == 0);
+        if choice < PICK_BY_SIZE + PICK_FROM_COSTLY {
+            let node = self.costly_node(choice & 1 == 0);
             if let Some(replica) = self.any_on(node) {
                 return replica;
             }
@@ -354,9 +354,9 @@ impl<const W: usize> Annealing<W> {
     /// Picks a swap partner: a replica on this one's origin, on one of its few possible targets, or of
     /// similar size.
     #[inline(always)]
-    fn partner(&mut self, replica: usize, at_home: bool) -> Option<usize> {
-        if at_home {
-            return self.any_on(self.state.home(replica));
+    fn partner(&mut self, replica: usize, at_origin: bool) -> Option<usize> {
+        if at_origin {
+            return self.any_on(self.state.origin(replica));
         }
         if !self.targets.of(replica).is_empty() {
             let there = self.target(replica);
@@ -373,28 +373,32 @@ impl<const W: usize> Annealing<W> {
 
     /// Moves a few replicas that cannot move alone, because rules connect them or one must make room for
     /// another.
-    fn move_kin(&mut self, replica: usize, limit: i64) {
+    fn move_group(&mut self, replica: usize, limit: i64) {
         let before = self.state.cost();
         self.moved.clear();
         let mut next = replica;
-        for _ in 0..2 + self.below(KIN - 1) {
+        for _ in 0..2 + self.below(GROUP_MAX - 1) {
             let (from, to, dice) = (self.state.at(next), self.anywhere(next), self.rng.u64(..));
             if from != to {
                 self.moved.push((next as u32, from as u32));
                 self.state.apply(next, to);
             }
-            next = if dice & 1 == 0 { self.any_on(to).unwrap_or(next) } else { self.state.kin(next, dice) };
+            next = if dice & 1 == 0 {
+                self.any_on(to).unwrap_or(next)
+            } else {
+                self.state.random_related(next, dice)
+            };
         }
         let state = &self.state;
         let is_possible = self.moved.iter().all(|(moved, _)| state.is_possible(*moved as usize));
-        self.settle(is_possible, before, limit);
+        self.commit_or_undo(is_possible, before, limit);
     }
 
     /// Returns a target for a replica that must move: its origin or a random node.
     fn anywhere(&mut self, replica: usize) -> usize {
-        let home = self.state.home(replica);
-        let is_homeward = home != self.state.at(replica) && self.rng.u8(..) < self.homeward;
-        if is_homeward { home } else { self.target(replica) }
+        let origin = self.state.origin(replica);
+        let is_returning = origin != self.state.at(replica) && self.rng.u8(..) < self.to_origin;
+        if is_returning { origin } else { self.target(replica) }
     }
 
     /// Moves a replica as part of a larger step, if it fits and is allowed. Returns `true` if it moved.
@@ -408,7 +412,7 @@ impl<const W: usize> Annealing<W> {
     }
 
     /// Keeps the moves of a step if it is complete, valid and within `limit`; otherwise undoes them.
-    fn settle(&mut self, is_done: bool, before: i64, limit: i64) {
+    fn commit_or_undo(&mut self, is_done: bool, before: i64, limit: i64) {
         let state = &self.state;
         let keeps = |(moved, from): &(u32, u32)| state.keeps_rules(*moved as usize, *from as usize);
         let toll = |(moved, from): &(u32, u32)| {
@@ -452,7 +456,7 @@ impl<const W: usize> Walk for Annealing<W> {
 
     fn settle(&mut self) -> bool {
         if !self.settles && self.is_nearly_settled() {
-            (self.settles, self.near) = (true, Near::new(self.state.problem()));
+            (self.settles, self.near) = (true, DistanceIndex::new(self.state.problem()));
         }
         self.settles
     }
@@ -468,13 +472,13 @@ impl<const W: usize> Walk for Annealing<W> {
     fn drain(&mut self, drains: bool) {
         let drains = drains && !self.costly.is_empty();
         if std::mem::replace(&mut self.drains, drains) != drains {
-            self.price_nodes();
+            self.update_penalties();
         }
     }
 
     fn resume(&mut self, placement: Option<&[u32]>) {
         for replica in 0..self.state.replicas() {
-            let to = placement.map_or(self.state.home(replica), |there| self.state.read(there, replica));
+            let to = placement.map_or(self.state.origin(replica), |there| self.state.read(there, replica));
             if self.state.at(replica) != to {
                 self.state.apply(replica, to);
             }
@@ -499,9 +503,9 @@ fn mean_change<const W: usize>(state: &State<W>) -> f64 {
 
 /// Random bits for one step; each decision uses its own part.
 #[derive(Clone, Copy)]
-struct Dice(u64);
+struct RandomBits(u64);
 
-impl Dice {
+impl RandomBits {
     #[inline(always)]
     fn byte(self, at: u32) -> u8 {
         (self.0 >> (8 * at)) as u8

@@ -41,7 +41,7 @@ impl Costs {
 
 /// A hard constraint that a placement violates.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
+pub enum ConstraintViolation {
     /// The placement does not have exactly one node per replica.
     #[error("{found} replicas have a node, of {expected}")]
     Length {
@@ -136,7 +136,7 @@ pub enum Broken {
     },
     /// A service is in a cluster without a service that it depends on.
     #[error("service {service} is in cluster {cluster} without service {needs}, which it needs there")]
-    Alone {
+    MissingDependency {
         /// The service.
         service: u32,
         /// The service it depends on.
@@ -159,32 +159,33 @@ impl fmt::Display for During {
 ///
 /// # Errors
 /// The first constraint that `after` violates.
-pub fn check(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Costs, Broken> {
+pub fn check(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Costs, ConstraintViolation> {
     for placement in [before, after] {
-        whole(problem, placement)?;
+        check_shape(problem, placement)?;
     }
     let has_moved =
         |replica: &usize| problem.replicas[*replica].pinned && before[*replica] != after[*replica];
     if let Some(replica) = (0..after.len()).find(has_moved) {
-        return Err(Broken::Pinned { replica });
+        return Err(ConstraintViolation::Pinned { replica });
     }
     let used = usage(problem, before, after)?;
-    services(problem, before, after)?;
+    check_services(problem, before, after)?;
     let delay = delays(problem, after)?;
     Ok(Costs { delay, ..costs(problem, before, after, &used) })
 }
 
-fn whole(problem: &Problem, placement: &[u32]) -> Result<(), Broken> {
+fn check_shape(problem: &Problem, placement: &[u32]) -> Result<(), ConstraintViolation> {
     let (found, expected, nodes) = (placement.len(), problem.replicas.len(), problem.nodes.len());
     if found != expected {
-        return Err(Broken::Length { found, expected });
+        return Err(ConstraintViolation::Length { found, expected });
     }
     let unknown = placement.iter().position(|node| *node as usize >= nodes);
-    unknown.map_or(Ok(()), |replica| Err(Broken::Node { replica, node: placement[replica], nodes }))
+    unknown
+        .map_or(Ok(()), |replica| Err(ConstraintViolation::Node { replica, node: placement[replica], nodes }))
 }
 
 /// Checks capacities and returns the resource usage of each node.
-fn usage(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Vec<Vec<u64>>, Broken> {
+fn usage(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Vec<Vec<u64>>, ConstraintViolation> {
     let kinds = problem.resources.len();
     let mut used = vec![vec![0_u64; kinds]; problem.nodes.len()];
     let mut leaving = used.clone();
@@ -203,21 +204,21 @@ fn usage(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Vec<Vec<u64
             let (rest, all) = (used[node][resource], used[node][resource] + leaving[node][resource]);
             if all > u64::from(capacity) {
                 let moving = rest <= u64::from(capacity);
-                return Err(Broken::Capacity { node, resource, used: all, capacity, moving });
+                return Err(ConstraintViolation::Capacity { node, resource, used: all, capacity, moving });
             }
         }
     }
     Ok(used)
 }
 
-fn services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<(), Broken> {
+fn check_services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<(), ConstraintViolation> {
     let mut nodes = BTreeMap::<(u32, u32), u32>::new();
     let mut zones = BTreeMap::<u32, BTreeMap<u32, u32>>::new();
     let mut clusters = BTreeMap::<u32, BTreeSet<u32>>::new();
     for ((replica, from), node) in problem.replicas.iter().zip(before).zip(after) {
         let (service, there) = (replica.service, &problem.nodes[*node as usize]);
         if from != node && problem.services[service as usize].nodes.get(*node as usize) == Some(&false) {
-            return Err(Broken::Barred { service, node: *node });
+            return Err(ConstraintViolation::Barred { service, node: *node });
         }
         *nodes.entry((service, *node)).or_default() += 1;
         *zones.entry(service).or_default().entry(there.zone).or_default() += 1;
@@ -226,24 +227,33 @@ fn services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<(), Brok
     for ((service, node), found) in nodes {
         let beside_max = problem.services[service as usize].beside_max;
         if found - 1 > beside_max {
-            return Err(Broken::Together { service, node, found, most: beside_max.saturating_add(1) });
+            return Err(ConstraintViolation::Together {
+                service,
+                node,
+                found,
+                most: beside_max.saturating_add(1),
+            });
         }
     }
     for (service, (index, rules)) in (0..).zip(problem.services.iter().enumerate()) {
         for (zone, found) in zones.get(&service).into_iter().flatten() {
             if let Some(most) = rules.per_zone.filter(|most| found > most) {
-                return Err(Broken::Zone { service, zone: *zone, found: *found, most });
+                return Err(ConstraintViolation::Zone { service, zone: *zone, found: *found, most });
             }
         }
         // A service without replicas has no constraints.
         if let Some(found) = zones.get(&service).map(BTreeMap::len).filter(|n| *n < rules.zones_min as usize)
         {
-            return Err(Broken::Zones { service: index, zones: found, min: rules.zones_min });
+            return Err(ConstraintViolation::Zones { service: index, zones: found, min: rules.zones_min });
         }
         for cluster in clusters.get(&service).into_iter().flatten() {
             let lacks = |needs: &&u32| !clusters.get(needs).is_some_and(|there| there.contains(cluster));
             if let Some(needs) = rules.needs.iter().find(lacks) {
-                return Err(Broken::Alone { service, needs: *needs, cluster: *cluster });
+                return Err(ConstraintViolation::MissingDependency {
+                    service,
+                    needs: *needs,
+                    cluster: *cluster,
+                });
             }
         }
     }
@@ -251,7 +261,7 @@ fn services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<(), Brok
 }
 
 /// Checks the delay limits and returns the delay cost, pair by pair.
-fn delays(problem: &Problem, after: &[u32]) -> Result<u64, Broken> {
+fn delays(problem: &Problem, after: &[u32]) -> Result<u64, ConstraintViolation> {
     let mut members = vec![Vec::new(); problem.services.len()];
     for (index, replica) in problem.replicas.iter().enumerate() {
         members[replica.service as usize].push(index);
@@ -262,7 +272,7 @@ fn delays(problem: &Problem, after: &[u32]) -> Result<u64, Broken> {
             for other in &members[channel.other as usize] {
                 let found = problem.delay(after[*one], after[*other]);
                 if let Some(most) = channel.delay_max.filter(|most| found > *most) {
-                    return Err(Broken::Delay { one: *one, other: *other, found, most });
+                    return Err(ConstraintViolation::Delay { one: *one, other: *other, found, most });
                 }
                 cost += u64::from(found) * u64::from(channel.weight);
                 if let Some((wanted, more)) = channel.late.filter(|(wanted, _)| found > *wanted) {

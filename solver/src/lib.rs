@@ -7,9 +7,9 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod anneal;
-mod bonds;
 mod checker;
 mod moves;
+mod pairwise;
 mod problem;
 mod repair;
 mod rules;
@@ -21,7 +21,7 @@ mod tests;
 
 use std::sync::Arc;
 
-pub use checker::{Broken, Costs, check};
+pub use checker::{ConstraintViolation, Costs, check};
 pub use moves::{Move, moves};
 pub use problem::{Balance, Channel, Node, Problem, Replica, Resource, Service};
 pub use repair::repair;
@@ -36,14 +36,14 @@ const RESOURCES_MAX: usize = 20;
 const BLOCK: u32 = 20_000;
 /// Steps per replica in a block, if that is fewer: for a small problem, `BLOCK` steps are too many at one
 /// temperature.
-const EVEN: u32 = 64;
+const BLOCK_PER_REPLICA: u32 = 64;
 
 /// The reason why a problem cannot be searched.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum InvalidProblem {
     /// The initial placement violates a constraint.
     #[error("the placement to start from is not allowed: {0}")]
-    Broken(#[from] Broken),
+    Violation(#[from] ConstraintViolation),
     /// More resources than are supported.
     #[error("{found} resources: at most {RESOURCES_MAX} are supported")]
     Resources {
@@ -88,19 +88,19 @@ impl Search {
     ///
     /// # Errors
     /// If `before` violates a constraint, or the problem's numbers are too large.
-    pub fn new(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, Refused> {
-        refuse(problem)?;
+    pub fn new(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, InvalidProblem> {
+        validate(problem)?;
         check(problem, before, before)?;
         let walk: Box<dyn Walk> = match problem.resources.len() {
             0..=4 => Box::new(Annealing::<4>::new(problem, before, seed)),
             5..=8 => Box::new(Annealing::<8>::new(problem, before, seed)),
             9..=12 => Box::new(Annealing::<12>::new(problem, before, seed)),
             13..=RESOURCES_MAX => Box::new(Annealing::<RESOURCES_MAX>::new(problem, before, seed)),
-            found => return Err(Refused::Resources { found }),
+            found => return Err(InvalidProblem::Resources { found }),
         };
         let (hot, cold) = walk.temperatures();
         let replicas = u32::try_from(problem.replicas.len()).unwrap_or(u32::MAX).max(1);
-        let block = EVEN.saturating_mul(replicas).min(BLOCK);
+        let block = BLOCK_PER_REPLICA.saturating_mul(replicas).min(BLOCK);
         Ok(Self {
             walk,
             schedule: Schedule::Anneal { hot, since: 0.0 },
@@ -117,7 +117,7 @@ impl Search {
     ///
     /// # Errors
     /// As [`Search::new`].
-    pub fn improving(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, Refused> {
+    pub fn improving(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, InvalidProblem> {
         let search = Self::new(problem, before, seed)?;
         let schedule = Schedule::Quench { cost: f64::INFINITY };
         // The search starts near its goal, so one run is enough and the temperature may change in larger
@@ -151,7 +151,7 @@ impl Search {
     /// Returns the current placement and its cost. The cost exceeds the best one while the search is warm or
     /// is trying to empty nodes.
     #[must_use]
-    pub fn present(&self) -> (Vec<u32>, u64) {
+    pub fn current(&self) -> (Vec<u32>, u64) {
         let mut placement = Vec::new();
         self.walk.write(&mut placement);
         // Costs are integers whose range was checked when the search was created.
@@ -160,7 +160,7 @@ impl Search {
         (placement, cost)
     }
 
-    /// Continues from the [`present`](Self::present) placement of another search of the same problem. Does
+    /// Continues from the [`current`](Self::present) placement of another search of the same problem. Does
     /// nothing if this search has several runs, which do better independently.
     pub fn join(&mut self, placement: &[u32]) {
         if !self.runs.are_several() && !self.schedule.repeats() {
@@ -176,18 +176,18 @@ impl Search {
 }
 
 /// Rejects a problem whose numbers could overflow or whose delays are malformed, regardless of the placement.
-fn refuse(problem: &Problem) -> Result<(), Refused> {
+fn validate(problem: &Problem) -> Result<(), InvalidProblem> {
     let found = problem.resources.len();
     if found > RESOURCES_MAX {
-        return Err(Refused::Resources { found });
+        return Err(InvalidProblem::Resources { found });
     }
-    if !problem.has_delays() {
-        return Err(Refused::Delays { nodes: problem.nodes.len() });
+    if !problem.has_valid_delays() {
+        return Err(InvalidProblem::Delays { nodes: problem.nodes.len() });
     }
     let too_much = |node: &Node| node.capacity.iter().copied().find(|has| i32::try_from(*has).is_err());
     let found = problem.nodes.iter().enumerate().find_map(|(node, there)| Some((node, too_much(there)?)));
     if let Some((node, found)) = found {
-        return Err(Refused::Capacity { node, found });
+        return Err(InvalidProblem::Capacity { node, found });
     }
-    if problem.is_countable() { Ok(()) } else { Err(Refused::Costs) }
+    if problem.is_countable() { Ok(()) } else { Err(InvalidProblem::Costs) }
 }

@@ -41,15 +41,15 @@ pub struct Move {
 /// no moves.
 #[must_use]
 pub fn moves(problem: &Arc<Problem>, before: &[u32], after: &[u32], most: usize) -> Vec<Move> {
-    if super::refuse(problem).is_err() {
+    if super::validate(problem).is_err() {
         return Vec::new();
     }
     match problem.resources.len() {
-        0..=4 => Order::<4>::new(problem, before, after).moves(most),
-        5..=8 => Order::<8>::new(problem, before, after).moves(most),
-        9..=12 => Order::<12>::new(problem, before, after).moves(most),
+        0..=4 => MovePlanner::<4>::new(problem, before, after).moves(most),
+        5..=8 => MovePlanner::<8>::new(problem, before, after).moves(most),
+        9..=12 => MovePlanner::<12>::new(problem, before, after).moves(most),
         13..=super::RESOURCES_MAX => {
-            Order::<{ super::RESOURCES_MAX }>::new(problem, before, after).moves(most)
+            MovePlanner::<{ super::RESOURCES_MAX }>::new(problem, before, after).moves(most)
         }
         _ => Vec::new(),
     }
@@ -66,60 +66,60 @@ struct Step {
 
 /// The state of a replica that is not at its goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Chance {
+enum Mobility {
     /// The replica may be able to move now.
     Open,
     /// Other replicas must move first.
     Blocked,
 }
 
-struct Order<const W: usize> {
+struct MovePlanner<const W: usize> {
     tables: Arc<Tables<W>>,
     state: State<W>,
     /// The goal of each replica, and the replicas expected on each node.
     goals: Vec<usize>,
     expected: Vec<Vec<u32>>,
     /// The current cost change of moving each replica to its goal; `None` if it is there.
-    offers: Vec<Option<i64>>,
+    goal_costs: Vec<Option<i64>>,
     /// The replicas not at their goal, one queue per `Mobility`, cheapest first. A replica that could not be
     /// unblocked is in neither until something around it changes.
     queues: [BTreeSet<(i64, usize)>; 2],
-    queued: Vec<Option<(Chance, i64)>>,
+    queued: Vec<Option<(Mobility, i64)>>,
     steps: Vec<Step>,
     /// Number of steps already reflected in `goal_costs`.
-    known: usize,
+    steps_costed: usize,
     /// Number of steps at the time of the latest last-resort attempt.
     last_chance: Option<usize>,
     /// Remaining budget of moves tried to unblock replicas.
     tries: usize,
 }
 
-impl<const W: usize> Order<W> {
+impl<const W: usize> MovePlanner<W> {
     fn new(problem: &Arc<Problem>, before: &[u32], after: &[u32]) -> Self {
         let tables = Arc::new(Tables::<W>::new(Arc::clone(problem), before));
         let goals: Vec<usize> =
             tables.numbers.iter().map(|number| after[*number as usize] as usize).collect();
         let mut expected = vec![Vec::new(); problem.nodes.len()];
         for ((number, there), goal) in (0..).zip(&tables.replicas).zip(&goals) {
-            if there.home as usize != *goal {
+            if there.origin as usize != *goal {
                 expected[*goal].push(number);
             }
         }
         let mut order = Self {
             state: State::new(Arc::clone(&tables)),
             tables,
-            offers: vec![None; goals.len()],
+            goal_costs: vec![None; goals.len()],
             queues: [BTreeSet::new(), BTreeSet::new()],
             queued: vec![None; goals.len()],
             steps: Vec::new(),
-            known: 0,
+            steps_costed: 0,
             last_chance: None,
             tries: ALL_TRIES,
             expected,
             goals,
         };
         for replica in 0..order.goals.len() {
-            order.offer(replica, Some(Chance::Open));
+            order.requeue(replica, Some(Mobility::Open));
         }
         order
     }
@@ -143,8 +143,8 @@ impl<const W: usize> Order<W> {
     /// Makes the best next move, or a chain of moves whose gain is worth its length. Returns `false` if none
     /// is left.
     fn advance(&mut self) -> bool {
-        self.learn();
-        self.choose() || (self.try_harder() && self.choose()) || self.settle()
+        self.update_goal_costs();
+        self.choose() || (self.try_harder() && self.choose()) || self.move_to_next_best()
     }
 
     /// Makes the best move or chain of moves among the queued replicas.
@@ -156,7 +156,7 @@ impl<const W: usize> Order<W> {
         let most = if single.is_some() { BLOCKED } else { usize::MAX };
         for _ in 0..most {
             // A blocked move needs at least one move before it, which halves its gain per move.
-            let next = self.queues[Chance::Blocked as usize].first().copied();
+            let next = self.queues[Mobility::Blocked as usize].first().copied();
             let Some((_, replica)) = next.filter(|(cost, _)| *cost.max(&(cost / 2)) < gained) else { break };
             let allowed = if self.last_chance.is_some() { TRIES * HARDER } else { TRIES }.min(self.tries);
             let mut left = allowed;
@@ -168,18 +168,18 @@ impl<const W: usize> Order<W> {
             }
             self.undo(start);
             // Requeue the replica with its actual gain per move, for when nothing better is left.
-            self.queue(replica, is_through.then_some((Chance::Blocked, each.min(each.saturating_mul(2)))));
+            self.queue(replica, is_through.then_some((Mobility::Blocked, each.min(each.saturating_mul(2)))));
         }
         single.is_some_and(|replica| self.step(replica, self.goals[replica]))
     }
 
     /// Moves the replica with the largest gain among those that are not blocked.
     fn single(&mut self) -> Option<usize> {
-        while let Some((cost, replica)) = self.queues[Chance::Open as usize].first().copied() {
+        while let Some((cost, replica)) = self.queues[Mobility::Open as usize].first().copied() {
             if self.step(replica, self.goals[replica]) {
                 return Some(replica);
             }
-            self.queue(replica, Some((Chance::Blocked, cost)));
+            self.queue(replica, Some((Mobility::Blocked, cost)));
         }
         None
     }
@@ -191,17 +191,17 @@ impl<const W: usize> Order<W> {
         }
         self.last_chance = Some(self.steps.len());
         for replica in 0..self.goals.len() {
-            self.offer(replica, Some(Chance::Blocked));
+            self.requeue(replica, Some(Mobility::Blocked));
         }
         true
     }
 
     /// Moves each replica that cannot reach its goal to its cheapest node instead, if that is better than
     /// staying.
-    fn settle(&mut self) -> bool {
+    fn move_to_next_best(&mut self) -> bool {
         let start = self.steps.len();
         for replica in 0..self.goals.len() {
-            if self.offers[replica].is_none() {
+            if self.goal_costs[replica].is_none() {
                 continue;
             }
             let better = self.cheapest(replica).filter(|to| self.state.shift_cost(replica, *to) < 0);
@@ -214,39 +214,41 @@ impl<const W: usize> Order<W> {
 
     /// Updates `goal_costs` after new steps. They affect moves from and to the same nodes, and those of
     /// connected services.
-    fn learn(&mut self) {
+    fn update_goal_costs(&mut self) {
         let mut changed = BTreeMap::new();
-        let mut note = |replica: usize, chance: Option<Chance>| {
+        let mut note = |replica: usize, chance: Option<Mobility>| {
             let known = changed.entry(replica).or_insert(chance);
             *known = known.map_or(chance, |known| Some(chance.map_or(known, |chance| chance.min(known))));
         };
-        for step in &self.steps[self.known..] {
-            note(step.replica, Some(Chance::Open));
+        for step in &self.steps[self.steps_costed..] {
+            note(step.replica, Some(Mobility::Open));
             for node in [step.from, step.to] {
                 self.state.on(node).iter().for_each(|replica| note(*replica as usize, None));
             }
-            self.expected[step.from].iter().for_each(|replica| note(*replica as usize, Some(Chance::Open)));
-            self.expected[step.to].iter().for_each(|replica| note(*replica as usize, Some(Chance::Blocked)));
-            let others = self.state.bound(step.replica).chain(self.state.connected(step.replica));
-            others.for_each(|replica| note(replica, Some(Chance::Open)));
+            self.expected[step.from].iter().for_each(|replica| note(*replica as usize, Some(Mobility::Open)));
+            self.expected[step.to]
+                .iter()
+                .for_each(|replica| note(*replica as usize, Some(Mobility::Blocked)));
+            let others = self.state.pairwise_partners(step.replica).chain(self.state.connected(step.replica));
+            others.for_each(|replica| note(replica, Some(Mobility::Open)));
         }
-        self.known = self.steps.len();
+        self.steps_costed = self.steps.len();
         for (replica, chance) in changed {
-            self.offer(replica, chance);
+            self.requeue(replica, chance);
         }
     }
 
     /// Recomputes the cost of a replica's move. It stays in its queue unless `chance` is better.
-    fn offer(&mut self, replica: usize, chance: Option<Chance>) {
+    fn requeue(&mut self, replica: usize, chance: Option<Mobility>) {
         let goal = self.goals[replica];
         let cost = (self.state.at(replica) != goal).then(|| self.state.shift_cost(replica, goal));
-        self.offers[replica] = cost;
+        self.goal_costs[replica] = cost;
         let known = self.queued[replica].map(|(chance, _)| chance);
         let chance = known.into_iter().chain(chance).min();
         self.queue(replica, chance.zip(cost));
     }
 
-    fn queue(&mut self, replica: usize, next: Option<(Chance, i64)>) {
+    fn queue(&mut self, replica: usize, next: Option<(Mobility, i64)>) {
         let before = std::mem::replace(&mut self.queued[replica], next);
         if before != next {
             before.map(|(chance, cost)| self.queues[chance as usize].remove(&(cost, replica)));
@@ -266,7 +268,7 @@ impl<const W: usize> Order<W> {
         }
         path.push(replica);
         let mut is_through = false;
-        for other in self.in_the_way(replica) {
+        for other in self.blockers(replica) {
             if is_through || *tries == 0 {
                 break;
             }
@@ -286,11 +288,11 @@ impl<const W: usize> Order<W> {
 
     /// Returns the replicas yet to move that may unblock `replica`: first those on its goal node, then those
     /// of services that rules connect with its own.
-    fn in_the_way(&self, replica: usize) -> Vec<usize> {
+    fn blockers(&self, replica: usize) -> Vec<usize> {
         let is_waiting = |other: &usize| *other != replica && self.state.at(*other) != self.goals[*other];
         let there = self.state.on(self.goals[replica]).iter().map(|other| *other as usize);
         let mut others: Vec<usize> = there.filter(is_waiting).collect();
-        others.sort_unstable_by_key(|other| (self.offers[*other], *other));
+        others.sort_unstable_by_key(|other| (self.goal_costs[*other], *other));
         let on_node = others.len();
         for other in self.state.connected(replica).filter(is_waiting) {
             if !others[..on_node].contains(&other) {
@@ -352,7 +354,7 @@ mod tests {
     use super::*;
 
     /// Applies the moves one by one, verifying each with the checker. Returns the cost of each placement.
-    fn played(problem: &Problem, before: &[u32], moves: &[Move]) -> Vec<u64> {
+    fn replay(problem: &Problem, before: &[u32], moves: &[Move]) -> Vec<u64> {
         let mut now = before.to_vec();
         let mut costs = vec![check(problem, before, before).unwrap().total()];
         for step in moves {
@@ -372,7 +374,7 @@ mod tests {
             let (problem, before) = problem(seed, nodes, 40);
             let (after, cost) = searched(&problem, &before, seed, 2);
             let all = moves(&problem, &before, &after, usize::MAX);
-            let costs = played(&problem, &before, &all);
+            let costs = replay(&problem, &before, &all);
             assert!(costs[..all.len()].iter().all(|cost| cost > &costs[all.len()]), "{seed}: {costs:?}");
             assert!(moves(&problem, &before, &after, 5).len() <= 5);
             reached += costs[0] - costs[all.len()];
@@ -387,13 +389,13 @@ mod tests {
         for (seed, nodes) in (0..20).zip((3..12).cycle()) {
             let (problem, before) = problem(seed, nodes, 40);
             let (after, _) = searched(&problem, &before, seed, 2);
-            let mut order = Order::<8>::new(&problem, &before, &after);
+            let mut order = MovePlanner::<8>::new(&problem, &before, &after);
             while order.advance() {
-                order.learn();
+                order.update_goal_costs();
                 for (replica, goal) in order.goals.iter().enumerate() {
                     let is_there = order.state.at(replica) == *goal;
                     let cost = (!is_there).then(|| order.state.shift_cost(replica, *goal));
-                    assert_eq!(order.offers[replica], cost, "{seed}: {replica}");
+                    assert_eq!(order.goal_costs[replica], cost, "{seed}: {replica}");
                 }
             }
         }
@@ -420,14 +422,14 @@ mod tests {
         let problem = small(&[0, 10, 0], &[8, 5]);
         let moves = moves(&problem, &[0, 1], &[1, 2], 2);
         assert_eq!(moves, [Move { replica: 1, from: 1, to: 2 }, Move { replica: 0, from: 0, to: 1 }]);
-        assert_eq!(played(&problem, &[0, 1], &moves), [8, 13, 5]);
+        assert_eq!(replay(&problem, &[0, 1], &moves), [8, 13, 5]);
     }
 
     #[test]
     fn replicas_that_change_places_need_a_third_one() {
         let problem = small(&[8, 6, 10], &[6, 8]);
         let moves = |most| moves(&problem, &[0, 1], &[1, 0], most);
-        assert_eq!(played(&problem, &[0, 1], &moves(3)).last(), Some(&0));
+        assert_eq!(replay(&problem, &[0, 1], &moves(3)).last(), Some(&0));
         let problem = small(&[8, 6], &[6, 8]);
         assert_eq!(super::moves(&problem, &[0, 1], &[1, 0], 3), []);
     }

@@ -132,7 +132,7 @@ pub struct Balance {
 }
 
 /// Maximum penalty that the search may put on a node's replicas, as a multiple of its idle power.
-pub(super) const PRICED: u128 = 16;
+pub(super) const PENALTY_MAX: u128 = 16;
 
 impl Channel {
     /// Returns the cost of a delay on this channel.
@@ -158,7 +158,7 @@ impl Problem {
     }
 
     /// Returns `true` if the delay matrix is well-formed, or absent and not needed.
-    pub(super) fn has_delays(&self) -> bool {
+    pub(super) fn has_valid_delays(&self) -> bool {
         let nodes = self.nodes.len();
         if self.delays.is_empty() {
             return self.channels.is_empty() || nodes < 2;
@@ -221,12 +221,12 @@ impl Problem {
             + balances.sum::<u128>()
             + moves.sum::<u128>()
             + each * self.replicas.len() as u128
-            + self.worst_bonds()
-            + self.worst_upkeep()
+            + self.worst_pairwise_cost()
+            + self.worst_running_cost()
     }
 
     /// Returns an upper bound on the pairwise costs.
-    fn worst_bonds(&self) -> u128 {
+    fn worst_pairwise_cost(&self) -> u128 {
         let mut sizes = vec![0_u128; self.services.len()];
         for replica in &self.replicas {
             sizes[replica.service as usize] += 1;
@@ -243,12 +243,12 @@ impl Problem {
     }
 
     /// Returns an upper bound on the nodes' running costs.
-    fn worst_upkeep(&self) -> u128 {
+    fn worst_running_cost(&self) -> u128 {
         // A step may try a replica on a node that is too small for it.
         let largest = self.replicas.iter().filter_map(|replica| replica.demand.first()).max();
         let each = self.nodes.iter().map(|node| {
             let used = u128::from(node.capacity.first().max(largest).copied().unwrap_or(0).max(1));
-            let power = u128::from(node.idle) * (1 + PRICED) + used * u128::from(node.draw);
+            let power = u128::from(node.idle) * (1 + PENALTY_MAX) + used * u128::from(node.draw);
             power * u128::from(self.power_weight)
                 + used * u128::from(node.price) * u128::from(self.price_weight)
         });

@@ -14,11 +14,11 @@ use super::tables::Tables;
 /// Maximum number of improvement rounds.
 const ROUNDS: usize = 8;
 /// Maximum number of nodes tried when making room: for one replica, and in total.
-const ROOMS: usize = 32;
-const ALL_ROOMS: usize = 2_048;
+const MAKE_ROOM_TRIES: usize = 32;
+const MAKE_ROOM_TRIES_TOTAL: usize = 2_048;
 /// Budget of comparisons for the improvement rounds: a few hundred milliseconds, however many nodes were
 /// lost.
-const LOOKS: usize = 1 << 24;
+const COMPARISONS_MAX: usize = 1 << 24;
 
 /// Returns moves that place the replicas of the `lost` nodes again; in `before` they are still on those
 /// nodes. Moves of other replicas that make room come first. Each move has room when its turn comes, and all
@@ -28,7 +28,7 @@ const LOOKS: usize = 1 << 24;
 /// `before` must be valid, as for a [`super::Search`]. A problem that the search rejects has no moves.
 #[must_use]
 pub fn repair(problem: &Arc<Problem>, before: &[u32], lost: &[u32]) -> Vec<Move> {
-    if super::refuse(problem).is_err() {
+    if super::validate(problem).is_err() {
         return Vec::new();
     }
     match problem.resources.len() {
@@ -46,15 +46,15 @@ struct Repair<const W: usize> {
     /// The surviving nodes.
     nodes: Vec<usize>,
     /// Replicas of the lost nodes, largest first.
-    homeless: Vec<usize>,
+    stranded: Vec<usize>,
     /// Moves that made room for them: replica, source node, target node.
     leavers: Vec<[usize; 3]>,
-    rooms: usize,
-    looks: usize,
+    room_tries_left: usize,
+    comparisons_left: usize,
     /// A move counter, and its value at each node's last change and at each replica's last scan of all nodes.
     moved: u32,
-    changed: Vec<u32>,
-    looked: Vec<u32>,
+    changed_at: Vec<u32>,
+    scanned_at: Vec<u32>,
 }
 
 impl<const W: usize> Repair<W> {
@@ -78,34 +78,34 @@ impl<const W: usize> Repair<W> {
             demand.map(|(asks, has)| f64::from(*asks) / (*has).max(1) as f64).fold(0.0, f64::max)
         };
         let mut homeless: Vec<usize> = (0..tables.replicas.len())
-            .filter(|replica| is_lost[tables.replicas[*replica].home as usize])
+            .filter(|replica| is_lost[tables.replicas[*replica].origin as usize])
             .collect();
         homeless.sort_by(|one, other| size(other).total_cmp(&size(one)));
         Self {
             state: State::new(Arc::clone(&tables)),
             moved: 1,
-            changed: vec![1; is_lost.len()],
-            looked: vec![0; tables.replicas.len()],
+            changed_at: vec![1; is_lost.len()],
+            scanned_at: vec![0; tables.replicas.len()],
             leavers: Vec::new(),
-            rooms: ALL_ROOMS,
-            looks: LOOKS,
+            room_tries_left: MAKE_ROOM_TRIES_TOTAL,
+            comparisons_left: COMPARISONS_MAX,
             tables,
             nodes,
-            homeless,
+            stranded: homeless,
         }
     }
 
     fn moves(mut self) -> Vec<Move> {
-        let homeless = std::mem::take(&mut self.homeless);
+        let stranded = std::mem::take(&mut self.stranded);
         let is_placed = |replica: &usize| self.place(*replica) || self.make_room(*replica);
-        let placed: Vec<usize> = homeless.into_iter().filter(is_placed).collect();
+        let placed: Vec<usize> = stranded.into_iter().filter(is_placed).collect();
         for round in 0..ROUNDS {
             if !self.improve(&placed, round == 0) {
                 break;
             }
         }
         let again =
-            placed.iter().map(|replica| [*replica, self.state.home(*replica), self.state.at(*replica)]);
+            placed.iter().map(|replica| [*replica, self.state.origin(*replica), self.state.at(*replica)]);
         let number = |of: usize| u32::try_from(of).unwrap_or(u32::MAX);
         let name = |[replica, from, to]: [usize; 3]| Move {
             replica: self.tables.numbers[replica],
@@ -119,7 +119,7 @@ impl<const W: usize> Repair<W> {
     fn place(&mut self, replica: usize) -> bool {
         let to = self.best(replica, i64::MAX, 0);
         let is_placed = to.is_some_and(|to| self.shift(replica, to));
-        self.looked[replica] = self.moved;
+        self.scanned_at[replica] = self.moved;
         is_placed
     }
 
@@ -128,13 +128,13 @@ impl<const W: usize> Repair<W> {
     /// as then.
     fn best(&mut self, replica: usize, mut least: i64, since: u32) -> Option<usize> {
         let (from, mut best) = (self.state.at(replica), None);
-        let since = if self.changed[from] > since { 0 } else { since };
+        let since = if self.changed_at[from] > since { 0 } else { since };
         let leaves = self.state.leave_cost(replica);
         for node in &self.nodes {
-            if self.changed[*node] <= since || *node == from || !self.state.fits(replica, *node) {
+            if self.changed_at[*node] <= since || *node == from || !self.state.fits(replica, *node) {
                 continue;
             }
-            let cost = leaves + self.state.come_cost(replica, *node);
+            let cost = leaves + self.state.arrive_cost(replica, *node);
             // The constraints can only be checked by making the move.
             if cost < least && step(&mut self.state, replica, *node) {
                 self.state.apply(replica, from);
@@ -148,20 +148,20 @@ impl<const W: usize> Repair<W> {
         let from = self.state.at(replica);
         let has_moved = step(&mut self.state, replica, to);
         if has_moved {
-            self.note(replica, from);
+            self.record_move(replica, from);
         }
         has_moved
     }
 
     /// Records a replica's move, and marks as changed the nodes of connected replicas, whose options or costs
     /// may now differ.
-    fn note(&mut self, replica: usize, from: usize) {
+    fn record_move(&mut self, replica: usize, from: usize) {
         self.moved += 1;
-        self.changed[from] = self.moved;
-        self.changed[self.state.at(replica)] = self.moved;
-        for other in self.state.bound(replica).chain(self.state.connected(replica)) {
-            if self.looked[other] > 0 {
-                self.changed[self.state.at(other)] = self.moved;
+        self.changed_at[from] = self.moved;
+        self.changed_at[self.state.at(replica)] = self.moved;
+        for other in self.state.pairwise_partners(replica).chain(self.state.connected(replica)) {
+            if self.scanned_at[other] > 0 {
+                self.changed_at[self.state.at(other)] = self.moved;
             }
         }
     }
@@ -170,16 +170,16 @@ impl<const W: usize> Repair<W> {
     fn improve(&mut self, placed: &[usize], is_first: bool) -> bool {
         let before = self.state.cost();
         for (number, replica) in placed.iter().enumerate() {
-            let looks = self.nodes.len() + number;
-            if self.looks < looks {
+            let comparisons = self.nodes.len() + number;
+            if self.comparisons_left < comparisons {
                 return false;
             }
-            self.looks -= looks;
-            let since = self.looked[*replica];
+            self.comparisons_left -= comparisons;
+            let since = self.scanned_at[*replica];
             if let Some(to) = self.best(*replica, 0, since) {
                 self.shift(*replica, to);
             }
-            self.looked[*replica] = self.moved;
+            self.scanned_at[*replica] = self.moved;
             // Before the first round no swaps have been tried, so none may be skipped.
             let since = if is_first { 0 } else { since };
             for other in &placed[..number] {
@@ -193,21 +193,21 @@ impl<const W: usize> Repair<W> {
     /// `since`.
     fn swap(&mut self, one: usize, other: usize, since: u32) {
         let (here, there) = (self.state.at(one), self.state.at(other));
-        let is_new = self.changed[here].max(self.changed[there]) > since;
-        let may_gain = || self.state.leeway(one) + self.state.leeway(other) > 0;
+        let is_new = self.changed_at[here].max(self.changed_at[there]) > since;
+        let may_gain = || self.state.max_swap_gain(one) + self.state.max_swap_gain(other) > 0;
         if here != there && is_new && may_gain() && self.state.try_swap(one, other, -1) {
-            self.note(one, here);
-            self.note(other, there);
+            self.record_move(one, here);
+            self.record_move(other, there);
         }
     }
 
     /// Makes room for a replica that fits nowhere by moving another one, choosing the cheapest combination
     /// tried.
     fn make_room(&mut self, replica: usize) -> bool {
-        if self.rooms == 0 {
+        if self.room_tries_left == 0 {
             return false;
         }
-        self.rooms -= 1;
+        self.room_tries_left -= 1;
         let from = self.state.at(replica);
         let mut rooms = Vec::new();
         for node in &self.nodes {
@@ -218,8 +218,8 @@ impl<const W: usize> Repair<W> {
         }
         rooms.sort_unstable();
         let mut best = None;
-        for (_, node, leaver) in rooms.into_iter().take(ROOMS.min(self.rooms)) {
-            self.rooms -= 1;
+        for (_, node, leaver) in rooms.into_iter().take(MAKE_ROOM_TRIES.min(self.room_tries_left)) {
+            self.room_tries_left -= 1;
             let before = self.state.cost();
             let Some(to) = self.best(leaver, i64::MAX, 0) else { continue };
             self.state.apply(leaver, to);
@@ -232,9 +232,9 @@ impl<const W: usize> Repair<W> {
         }
         let Some((_, node, leaver, to)) = best else { return false };
         self.state.apply(leaver, to);
-        self.note(leaver, node);
+        self.record_move(leaver, node);
         // A replica that this repair has just placed is not running yet, so it needs no extra move.
-        if self.nodes.binary_search(&self.state.home(leaver)).is_ok() {
+        if self.nodes.binary_search(&self.state.origin(leaver)).is_ok() {
             self.leavers.push([leaver, node, to]);
         }
         self.shift(replica, node)

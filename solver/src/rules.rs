@@ -96,7 +96,7 @@ impl Rules {
             weight: i64::from(tables.problem.service_weight),
         };
         for (replica, node) in tables.replicas.iter().zip(at) {
-            rules.comes(replica.service, *node as usize);
+            rules.add_replica(replica.service, *node as usize);
         }
         rules
     }
@@ -106,7 +106,7 @@ impl Rules {
     }
 
     #[inline(always)]
-    fn comes(&mut self, service: u32, node: usize) {
+    fn add_replica(&mut self, service: u32, node: usize) {
         if let Some(count) = self.in_zones.of(service, self.node_zones[node]) {
             *count += 1;
             self.zones[service as usize].0 += u32::from(*count == 1);
@@ -117,7 +117,7 @@ impl Rules {
     }
 
     #[inline(always)]
-    fn leaves(&mut self, service: u32, node: usize) {
+    fn remove_replica(&mut self, service: u32, node: usize) {
         if let Some(count) = self.in_zones.of(service, self.node_zones[node]) {
             *count -= 1;
             self.zones[service as usize].0 -= u32::from(*count == 0);
@@ -129,9 +129,9 @@ impl Rules {
 
     #[inline(always)]
     pub(super) fn moved<const W: usize>(&mut self, replica: &Replica<W>, from: usize, to: usize) {
-        self.leaves(replica.service, from);
-        self.comes(replica.service, to);
-        let home = replica.home as usize;
+        self.remove_replica(replica.service, from);
+        self.add_replica(replica.service, to);
+        let home = replica.origin as usize;
         if (from == home) == (to == home) {
             return;
         }
@@ -146,15 +146,15 @@ impl Rules {
     }
 
     /// Returns a random choice of this service or one that rules connect with it.
-    pub(super) fn kin(&self, service: u32, dice: u32) -> u32 {
+    pub(super) fn random_related(&self, service: u32, bits: u32) -> u32 {
         let of = service as usize;
         let (needs, needed_by, talks_to) = (&self.needs[of], &self.needed_by[of], &self.talks_to[of]);
-        let at = dice as usize % (1 + needs.len() + needed_by.len() + talks_to.len());
+        let at = bits as usize % (1 + needs.len() + needed_by.len() + talks_to.len());
         needs.iter().chain(needed_by).chain(talks_to).nth(at).copied().unwrap_or(service)
     }
 
     /// Returns the services that a service depends on, and those that depend on it.
-    pub(super) fn beside(&self, service: u32) -> impl Iterator<Item = u32> {
+    pub(super) fn dependency_partners(&self, service: u32) -> impl Iterator<Item = u32> {
         self.needs[service as usize].iter().chain(&self.needed_by[service as usize]).copied()
     }
 
@@ -164,7 +164,7 @@ impl Rules {
     }
 
     #[inline(always)]
-    pub(super) fn hold(&self, service: u32, from: usize, to: usize) -> bool {
+    pub(super) fn allows_move(&self, service: u32, from: usize, to: usize) -> bool {
         let (zones, min) = self.zones[service as usize];
         if min > 1 && zones < min {
             return false;

@@ -6,24 +6,24 @@
 const FREEZING: f64 = 0.9;
 const FROZEN: f64 = 0.1;
 /// Earliest progress at which loads may be considered nearly optimal.
-const UNSETTLED: f64 = 0.1;
+const SETTLE_FROM: f64 = 0.1;
 /// Progress at which the initial quench, and the warming after it, end at the latest.
-const COOLED: f64 = 0.1;
-const WARMED: f64 = 0.2;
+const QUENCH_UNTIL: f64 = 0.1;
+const WARM_UNTIL: f64 = 0.2;
 /// Minimum gain for the quench to continue, as a share of the cost, per step and replica.
 const GAIN: f64 = 0.01;
 /// Factor by which the temperature rises while warming, per step and replica.
 const WARMER: f64 = 1.15;
 
 /// Progress at which the total number of steps is estimated.
-const KNOWN: f64 = 1.0 / 64.0;
+const ESTIMATE_AT: f64 = 1.0 / 64.0;
 /// Steps needed per run, as a factor of the fifth power of the number of replicas. Large problems converge
 /// far more slowly: sixty replicas do best with many runs of some ten thousand steps, while a thousand still
 /// gain from billions in one run.
-const SETTLED: f64 = 1e-5;
+const RUN_STEPS_FACTOR: f64 = 1e-5;
 /// Steps needed if only move costs remain, as a factor of the third power: a thousand replicas need about
 /// twenty million.
-const SETTLED_MOVES: f64 = 0.02;
+const SETTLE_STEPS_FACTOR: f64 = 0.02;
 /// Relative starting temperature of repeated settling: enough to find other moves, but not other loads.
 const AGAIN_HOT: f64 = 0.1;
 /// Maximum number of runs; more would be too short for problems that converge slowly.
@@ -44,12 +44,12 @@ pub(super) struct Runs {
     run: f64,
     /// Steps taken so far, and steps needed per run.
     taken: f64,
-    settled: f64,
+    steps_per_run: f64,
 }
 
 /// The position of a search within its runs.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Stretch {
+pub(super) struct RunPosition {
     /// Elapsed share of the current run.
     pub(super) progress: f64,
     /// The starting point, if a new run has just begun.
@@ -69,12 +69,17 @@ pub(super) enum Start {
 
 impl Runs {
     pub(super) fn new(replicas: u32) -> Self {
-        Self { all: None, run: 0.0, taken: 0.0, settled: SETTLED * f64::from(replicas).powi(5) }
+        Self {
+            all: None,
+            run: 0.0,
+            taken: 0.0,
+            steps_per_run: RUN_STEPS_FACTOR * f64::from(replicas).powi(5),
+        }
     }
 
     /// Returns a single run, however much time there is.
     pub(super) fn single() -> Self {
-        Self { all: Some(1.0), run: 0.0, taken: 0.0, settled: 0.0 }
+        Self { all: Some(1.0), run: 0.0, taken: 0.0, steps_per_run: 0.0 }
     }
 
     /// Returns `true` if more than one run is planned so far.
@@ -85,26 +90,26 @@ impl Runs {
     /// Returns the number of settling passes that fit in the remaining time, once only move costs are left to
     /// save.
     pub(super) fn times_to_settle(&self, progress: f64, replicas: u32) -> f64 {
-        let left = self.taken / progress.max(KNOWN) * (1.0 - progress);
-        (left / (SETTLED_MOVES * f64::from(replicas).powi(3))).floor().clamp(1.0, RUNS)
+        let left = self.taken / progress.max(ESTIMATE_AT) * (1.0 - progress);
+        (left / (SETTLE_STEPS_FACTOR * f64::from(replicas).powi(3))).floor().clamp(1.0, RUNS)
     }
 
     /// Returns the position in the current run. `progress` is the elapsed share of the total time, and
     /// `steps` are taken next.
-    pub(super) fn next(&mut self, progress: f64, steps: u32) -> Stretch {
-        if self.all.is_none() && progress >= KNOWN {
-            self.all = Some((self.taken / progress / self.settled).floor().clamp(1.0, RUNS));
+    pub(super) fn next(&mut self, progress: f64, steps: u32) -> RunPosition {
+        if self.all.is_none() && progress >= ESTIMATE_AT {
+            self.all = Some((self.taken / progress / self.steps_per_run).floor().clamp(1.0, RUNS));
         }
         self.taken += f64::from(steps);
         let Some(all) = self.all.filter(|all| *all > 1.0) else {
-            return Stretch { progress, start: None, drains: false };
+            return RunPosition { progress, start: None, drains: false };
         };
         let at = progress / (1.0 - LAST) * all;
         let (run, is_last) = (at.floor().min(all), at >= all);
         let is_new = run > self.run;
         self.run = run.max(self.run);
         let progress = if is_last { (progress - (1.0 - LAST)) / LAST } else { (at - self.run).max(0.0) };
-        Stretch {
+        RunPosition {
             progress,
             start: is_new.then_some(if is_last { Start::Best } else { Start::Before }),
             drains: self.run > 0.0 && !is_last && progress < DRAINS,
@@ -154,7 +159,7 @@ impl Schedule {
     /// Returns `true` if it is time to check whether loads are nearly optimal. Early on, the placement may be
     /// as cheap as the initial one; near the end there is no time to sort nodes by distance.
     pub(super) fn may_settle(&self, progress: f64) -> bool {
-        matches!(self, Self::Anneal { .. }) && (UNSETTLED..FREEZING).contains(&progress)
+        matches!(self, Self::Anneal { .. }) && (SETTLE_FROM..FREEZING).contains(&progress)
     }
 
     /// Switches to settling at the current temperature. `cold` is as for [`Self::next`].
@@ -180,14 +185,14 @@ impl Schedule {
     pub(super) fn next(&mut self, progress: f64, cost: f64, cold: f64, steps: f64) -> f64 {
         if let Self::Quench { cost: before } = *self {
             let has_gained = cost < before * (1.0 - GAIN * steps);
-            *self = if has_gained && progress < COOLED {
+            *self = if has_gained && progress < QUENCH_UNTIL {
                 Self::Quench { cost }
             } else {
                 Self::Warm { cost, temperature: cold }
             };
         }
         if let Self::Warm { cost: before, temperature } = *self {
-            *self = if cost > before || progress >= WARMED {
+            *self = if cost > before || progress >= WARM_UNTIL {
                 Self::Anneal { hot: temperature, since: progress }
             } else {
                 Self::Warm { cost: before, temperature: temperature * WARMER.powf(steps) }
@@ -223,7 +228,7 @@ mod tests {
     /// Returns the starting point of each run but the first, over a thousand blocks of `steps` steps.
     fn starts(replicas: u32, steps: u32) -> Vec<Start> {
         let mut runs = Runs::new(replicas);
-        (0..1_000).filter_map(|look| runs.next(f64::from(look) / 1_000.0, steps).start).collect()
+        (0..1_000).filter_map(|block| runs.next(f64::from(block) / 1_000.0, steps).start).collect()
     }
 
     #[test]

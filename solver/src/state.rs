@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use super::bonds::Bonds;
+use super::pairwise::PairwiseTerms;
 use super::rules::Rules;
-use super::tables::{Row, Tables, Upkeep, all_there, less, masked, plus, row};
+use super::tables::{Row, RunningCost, Tables, is_non_negative, masked, minus, plus, row};
 
 /// A node's running totals, aligned to cache lines.
 #[derive(Clone, Copy)]
@@ -37,40 +37,41 @@ pub(super) struct State<const W: usize> {
     nodes: Vec<Node<W>>,
     /// The replicas on each node, and each replica's position in that list.
     lists: Vec<Vec<u32>>,
-    places: Vec<u32>,
+    positions: Vec<u32>,
     rules: Rules,
-    bonds: Bonds,
+    pairwise: PairwiseTerms,
     cost: i64,
 }
 
 impl<const W: usize> State<W> {
     /// Creates the state with every replica at its origin.
     pub(super) fn new(tables: Arc<Tables<W>>) -> Self {
-        let at: Vec<u32> = tables.replicas.iter().map(|replica| replica.home).collect();
-        let node = |(node, upkeep): (&super::problem::Node, &Upkeep)| Node {
+        let at: Vec<u32> = tables.replicas.iter().map(|replica| replica.origin).collect();
+        let node = |(node, upkeep): (&super::problem::Node, &RunningCost)| Node {
             free: row(&node.capacity),
             slack: row(&node.safe),
             cost: 0,
             unit: upkeep.unit,
         };
-        let mut nodes: Vec<Node<W>> = tables.problem.nodes.iter().zip(&tables.upkeep).map(node).collect();
+        let mut nodes: Vec<Node<W>> =
+            tables.problem.nodes.iter().zip(&tables.running_costs).map(node).collect();
         let mut lists = vec![Vec::new(); nodes.len()];
         let mut places = Vec::with_capacity(at.len());
         for (replica, (there, node)) in (0..).zip(tables.replicas.iter().zip(&at)) {
             let of = &mut nodes[*node as usize];
-            (of.free, of.slack) = (less(&of.free, &there.demand), less(&of.slack, &there.demand));
+            (of.free, of.slack) = (minus(&of.free, &there.demand), minus(&of.slack, &there.demand));
             places.push(u32::try_from(lists[*node as usize].len()).unwrap_or(u32::MAX));
             lists[*node as usize].push(replica);
         }
-        let (rules, bonds) = (Rules::new(&tables, &at), Bonds::new(&tables.problem));
-        let mut state = Self { rules, bonds, tables, at, nodes, lists, places, cost: 0 };
+        let (rules, bonds) = (Rules::new(&tables, &at), PairwiseTerms::new(&tables.problem));
+        let mut state = Self { rules, pairwise: bonds, tables, at, nodes, lists, positions: places, cost: 0 };
         for node in 0..state.nodes.len() {
             state.nodes[node].cost = state.node_cost(node, &state.nodes[node].slack, state.lists[node].len());
             state.cost += state.nodes[node].cost;
         }
-        if state.bonds.count {
+        if state.pairwise.has_costs {
             // Each pair is counted from both ends.
-            let bonds = (0..state.at.len()).map(|replica| state.bonds_cost(replica, state.at(replica)));
+            let bonds = (0..state.at.len()).map(|replica| state.pairwise_cost(replica, state.at(replica)));
             state.cost += bonds.sum::<i64>() / 2;
         }
         state
@@ -86,8 +87,8 @@ impl<const W: usize> State<W> {
     }
 
     #[inline(always)]
-    pub(super) fn home(&self, replica: usize) -> usize {
-        self.tables.replicas[replica].home as usize
+    pub(super) fn origin(&self, replica: usize) -> usize {
+        self.tables.replicas[replica].origin as usize
     }
 
     pub(super) fn nodes(&self) -> usize {
@@ -100,29 +101,29 @@ impl<const W: usize> State<W> {
 
     /// Returns `true` if there are costs other than load, balance and moves.
     pub(super) fn has_more_than_loads(&self) -> bool {
-        self.bonds.count || self.tables.has_upkeep
+        self.pairwise.has_costs || self.tables.has_running_costs
     }
 
     /// Returns `true` if any node has an idle cost.
-    pub(super) fn nodes_cost_idle(&self) -> bool {
-        self.tables.has_upkeep && self.tables.upkeep.iter().any(|upkeep| upkeep.idle > 0)
+    pub(super) fn has_idle_costs(&self) -> bool {
+        self.tables.has_running_costs && self.tables.running_costs.iter().any(|upkeep| upkeep.idle > 0)
     }
 
     /// Returns the cost that a node has as soon as it runs any replica.
     pub(super) fn idle_cost(&self, node: usize) -> i64 {
-        self.tables.upkeep[node].idle
+        self.tables.running_costs[node].idle
     }
 
     /// Returns `true` if at least half of a node's capacity is safe, which bounds the penalty on its
     /// replicas.
-    pub(super) fn can_be_priced(&self, node: usize) -> bool {
+    pub(super) fn can_be_penalised(&self, node: usize) -> bool {
         let of = &self.tables.problem.nodes[node];
         of.safe.first().zip(of.capacity.first()).is_some_and(|(safe, has)| *safe > 0 && *safe >= has / 2)
     }
 
     /// Penalises replicas on a node: using its whole safe capacity costs an extra `times` its idle cost.
-    pub(super) fn price(&mut self, node: usize, times: f64) {
-        let upkeep = &self.tables.upkeep[node];
+    pub(super) fn set_penalty(&mut self, node: usize, times: f64) {
+        let upkeep = &self.tables.running_costs[node];
         let there = &mut self.nodes[node];
         let unit = upkeep.unit + (upkeep.idle as f64 * times / f64::from(upkeep.safe.max(1))) as i64;
         let used = i64::from(upkeep.safe) - i64::from(there.slack[0]);
@@ -172,8 +173,8 @@ impl<const W: usize> State<W> {
 
     /// Returns a replica's pairwise cost on `node`.
     #[inline(always)]
-    fn bonds_cost(&self, replica: usize, node: usize) -> i64 {
-        self.bonds.cost(&self.tables, &self.at, replica, node)
+    fn pairwise_cost(&self, replica: usize, node: usize) -> i64 {
+        self.pairwise.cost(&self.tables, &self.at, replica, node)
     }
 
     /// Returns the cost of a node with the given slack and number of replicas.
@@ -189,8 +190,8 @@ impl<const W: usize> State<W> {
             let lacks = i64::from(balance.target) * left(balance.of) - left(balance.other);
             cost += lacks.max(0) * i64::from(balance.weight);
         }
-        if self.tables.has_upkeep {
-            let upkeep = &self.tables.upkeep[node];
+        if self.tables.has_running_costs {
+            let upkeep = &self.tables.running_costs[node];
             let used = i64::from(upkeep.safe) - i64::from(slack[0]);
             cost += used * self.nodes[node].unit + if replicas > 0 { upkeep.idle } else { 0 };
         }
@@ -200,27 +201,31 @@ impl<const W: usize> State<W> {
     /// Returns the change in a node's `free` when the replica arrives or leaves. At its origin this excludes
     /// transient resources, which it occupies even while away.
     #[inline(always)]
-    pub(super) fn room(&self, replica: usize, node: usize) -> Row<W> {
+    pub(super) fn footprint(&self, replica: usize, node: usize) -> Row<W> {
         let there = &self.tables.replicas[replica];
-        if there.home as usize == node { masked(&there.demand, &self.tables.returned) } else { there.demand }
+        if there.origin as usize == node {
+            masked(&there.demand, &self.tables.returned)
+        } else {
+            there.demand
+        }
     }
 
     /// Returns the move cost of having a replica on `node`; zero at its origin.
     #[inline(always)]
-    pub(super) fn away(&self, replica: usize, node: usize) -> i64 {
+    pub(super) fn displacement_cost(&self, replica: usize, node: usize) -> i64 {
         let (there, problem) = (&self.tables.replicas[replica], &self.tables.problem);
-        if there.home as usize == node {
+        if there.origin as usize == node {
             return 0;
         }
-        let distance = problem.distance(there.home, node as u32);
+        let distance = problem.distance(there.origin, node as u32);
         i64::from(there.move_cost) * i64::from(problem.replica_weight)
             + i64::from(distance) * i64::from(problem.distance_weight)
     }
 
     /// Returns each node's capacity for incoming replicas if all its current replicas left.
-    pub(super) fn rooms(&self) -> Vec<Row<W>> {
+    pub(super) fn max_free(&self) -> Vec<Row<W>> {
         let room = |(node, there): (&Node<W>, &super::problem::Node)| {
-            let returned = masked(&less(&row(&there.capacity), &node.free), &self.tables.returned);
+            let returned = masked(&minus(&row(&there.capacity), &node.free), &self.tables.returned);
             plus(&node.free, &returned)
         };
         self.nodes.iter().zip(&self.tables.problem.nodes).map(room).collect()
@@ -229,15 +234,15 @@ impl<const W: usize> State<W> {
     /// Returns `true` if a replica could move to a node, other than its origin, that has `room` free.
     pub(super) fn could_have(&self, replica: usize, node: usize, room: &Row<W>) -> bool {
         let there = &self.tables.replicas[replica];
-        there.home as usize != node
+        there.origin as usize != node
             && !there.pinned
-            && all_there(&less(room, &there.demand))
-            && !self.bonds.is_barred(there.service, node)
+            && is_non_negative(&minus(room, &there.demand))
+            && !self.pairwise.is_barred(there.service, node)
     }
 
     /// Returns each replica's largest share of an average node's free transient resources.
     #[allow(clippy::cast_possible_truncation)]
-    pub(super) fn volumes(&self) -> impl Iterator<Item = f32> {
+    pub(super) fn transient_shares(&self) -> impl Iterator<Item = f32> {
         let all = |kind: usize| self.nodes.iter().map(|node| f64::from(node.free[kind])).sum::<f64>();
         let rooms: [f64; W] = std::array::from_fn(|kind| (all(kind) / self.nodes.len() as f64).max(1.0));
         self.tables.replicas.iter().map(move |replica| {
@@ -249,20 +254,20 @@ impl<const W: usize> State<W> {
 
     /// Returns `true` if `left` is short of a transient resource.
     #[inline(always)]
-    pub(super) fn lacks_what_stays(&self, left: &Row<W>) -> bool {
+    pub(super) fn lacks_transient(&self, left: &Row<W>) -> bool {
         let returned = masked(left, &self.tables.returned);
-        !all_there(&less(left, &returned))
+        !is_non_negative(&minus(left, &returned))
     }
 
     #[inline(always)]
     pub(super) fn fits(&self, replica: usize, node: usize) -> bool {
-        all_there(&self.left_with(replica, node))
+        is_non_negative(&self.free_with(replica, node))
     }
 
     /// Returns a node's free capacity after adding a replica; negative if it does not fit.
     #[inline(always)]
-    pub(super) fn left_with(&self, replica: usize, node: usize) -> Row<W> {
-        less(&self.nodes[node].free, &self.room(replica, node))
+    pub(super) fn free_with(&self, replica: usize, node: usize) -> Row<W> {
+        minus(&self.nodes[node].free, &self.footprint(replica, node))
     }
 
     /// Returns the cost change of a shift, excluding [`Rules`].
@@ -279,7 +284,7 @@ impl<const W: usize> State<W> {
 
     /// Returns the part of the shift cost that depends on the target.
     #[inline(always)]
-    pub(super) fn come_cost(&self, replica: usize, to: usize) -> i64 {
+    pub(super) fn arrive_cost(&self, replica: usize, to: usize) -> i64 {
         self.cost_with(replica, to) - self.nodes[to].cost + self.stay_cost(replica, to)
     }
 
@@ -293,22 +298,23 @@ impl<const W: usize> State<W> {
     /// Returns the cost of node `to` with the replica added.
     #[inline(always)]
     fn cost_with(&self, replica: usize, to: usize) -> i64 {
-        let slack = less(&self.nodes[to].slack, &self.tables.replicas[replica].demand);
+        let slack = minus(&self.nodes[to].slack, &self.tables.replicas[replica].demand);
         self.node_cost(to, &slack, self.lists[to].len() + 1)
     }
 
     /// Returns an upper bound on a swap's saving for this replica: its pairwise cost plus its node's non-idle
     /// cost. It is zero for most replicas, and cheaper to compute than the swap's cost.
-    pub(super) fn leeway(&self, replica: usize) -> i64 {
+    pub(super) fn max_swap_gain(&self, replica: usize) -> i64 {
         let node = self.at(replica);
-        let bonds = if self.bonds.count { self.bonds_cost(replica, node) } else { 0 };
+        let bonds = if self.pairwise.has_costs { self.pairwise_cost(replica, node) } else { 0 };
         self.nodes[node].cost - self.idle_cost(node) + bonds
     }
 
     /// Returns a replica's move cost plus its pairwise cost on `node`.
     #[inline(always)]
     fn stay_cost(&self, replica: usize, node: usize) -> i64 {
-        self.away(replica, node) + if self.bonds.count { self.bonds_cost(replica, node) } else { 0 }
+        self.displacement_cost(replica, node)
+            + if self.pairwise.has_costs { self.pairwise_cost(replica, node) } else { 0 }
     }
 
     #[inline(always)]
@@ -321,37 +327,40 @@ impl<const W: usize> State<W> {
 
     /// Returns `true` if a replica would fit on a node after `leaver` has left it.
     pub(super) fn fits_without(&self, replica: usize, node: usize, leaver: usize) -> bool {
-        let left = plus(&self.nodes[node].free, &self.room(leaver, node));
-        all_there(&less(&left, &self.room(replica, node)))
+        let left = plus(&self.nodes[node].free, &self.footprint(leaver, node));
+        is_non_negative(&minus(&left, &self.footprint(replica, node)))
     }
 
     /// Returns `true` if two replicas fit on each other's nodes.
     #[inline(always)]
     pub(super) fn swap_fits(&self, one: usize, other: usize) -> bool {
         let (here, there) = (self.at(one), self.at(other));
-        all_there(&self.free_after(here, one, other)) && all_there(&self.free_after(there, other, one))
+        is_non_negative(&self.free_after(here, one, other))
+            && is_non_negative(&self.free_after(there, other, one))
     }
 
     /// Returns a node's free capacity after one replica leaves and another arrives.
     #[inline(always)]
     fn free_after(&self, node: usize, leaves: usize, comes: usize) -> Row<W> {
-        less(&plus(&self.nodes[node].free, &self.room(leaves, node)), &self.room(comes, node))
+        minus(&plus(&self.nodes[node].free, &self.footprint(leaves, node)), &self.footprint(comes, node))
     }
 
     #[inline(always)]
     fn swap_change(&self, one: usize, other: usize) -> Change {
         let (from, to) = (self.at(one), self.at(other));
-        let more = less(&self.tables.replicas[other].demand, &self.tables.replicas[one].demand);
-        let bonds = if self.bonds.count {
-            self.bonds_cost(one, to) - self.bonds_cost(one, from) + self.bonds_cost(other, from)
-                - self.bonds_cost(other, to)
-                + self.bonds.between(&self.tables, (one, from), (other, to))
+        let more = minus(&self.tables.replicas[other].demand, &self.tables.replicas[one].demand);
+        let bonds = if self.pairwise.has_costs {
+            self.pairwise_cost(one, to) - self.pairwise_cost(one, from) + self.pairwise_cost(other, from)
+                - self.pairwise_cost(other, to)
+                + self.pairwise.swap_correction(&self.tables, (one, from), (other, to))
         } else {
             0
         };
-        let here = self.node_cost(from, &less(&self.nodes[from].slack, &more), self.lists[from].len());
+        let here = self.node_cost(from, &minus(&self.nodes[from].slack, &more), self.lists[from].len());
         let there = self.node_cost(to, &plus(&self.nodes[to].slack, &more), self.lists[to].len());
-        let away = self.away(one, to) - self.away(one, from) + self.away(other, from) - self.away(other, to);
+        let away = self.displacement_cost(one, to) - self.displacement_cost(one, from)
+            + self.displacement_cost(other, from)
+            - self.displacement_cost(other, to);
         let loads = here - self.nodes[from].cost + there - self.nodes[to].cost;
         Change { here, there, total: loads + away + bonds }
     }
@@ -360,30 +369,30 @@ impl<const W: usize> State<W> {
     /// is not allowed there or has reached its per-node limit, or a channel partner is too far away.
     #[inline(always)]
     pub(super) fn is_barred(&self, replica: usize, node: usize) -> bool {
-        self.is_barred_once(replica, node, 0)
+        self.is_barred_after(replica, node, 0)
     }
 
     /// Like `is_barred`, but after `have_left` replicas of the same service have left the node.
     #[inline(always)]
-    fn is_barred_once(&self, replica: usize, node: usize, have_left: u32) -> bool {
+    fn is_barred_after(&self, replica: usize, node: usize, have_left: u32) -> bool {
         let service = self.tables.replicas[replica].service;
         let mut there = 0;
         for at in &self.at[self.tables.members(service)] {
             there += u32::from(*at as usize == node);
         }
         self.tables.replicas[replica].pinned
-            || there > self.bonds.beside_max(service).saturating_add(have_left)
-            || self.keeps_away(replica, node)
+            || there > self.pairwise.beside_max(service).saturating_add(have_left)
+            || self.is_excluded(replica, node)
     }
 
     /// Returns `true` if the service's allowed nodes or delay limits exclude `node`. A replica's origin
     /// always counts as an allowed node.
     #[inline(always)]
-    fn keeps_away(&self, replica: usize, node: usize) -> bool {
+    fn is_excluded(&self, replica: usize, node: usize) -> bool {
         let service = self.tables.replicas[replica].service;
-        self.bonds.forbid
-            && (self.home(replica) != node && self.bonds.is_barred(service, node)
-                || !self.bonds.is_near(&self.tables, &self.at, service, node))
+        self.pairwise.has_constraints
+            && (self.origin(replica) != node && self.pairwise.is_barred(service, node)
+                || !self.pairwise.is_near(&self.tables, &self.at, service, node))
     }
 
     /// Returns `true` if a replica that was moved without checks is allowed where it is now.
@@ -391,11 +400,11 @@ impl<const W: usize> State<W> {
         let service = self.tables.replicas[replica].service;
         let here = self.at[replica];
         let there = self.at[self.tables.members(service)].iter().filter(|at| **at == here).count();
-        let home = self.tables.replicas[replica].home;
-        all_there(&self.nodes[here as usize].free)
+        let home = self.tables.replicas[replica].origin;
+        is_non_negative(&self.nodes[here as usize].free)
             && !(self.tables.replicas[replica].pinned && here != home)
-            && there <= self.bonds.beside_max(service) as usize + 1
-            && !self.keeps_away(replica, here as usize)
+            && there <= self.pairwise.beside_max(service) as usize + 1
+            && !self.is_excluded(replica, here as usize)
     }
 
     /// Moves a replica without checking that it fits.
@@ -420,7 +429,9 @@ impl<const W: usize> State<W> {
         let (from, before) = (self.at(replica), self.rules.cost());
         let there = &self.tables.replicas[replica];
         self.rules.moved(there, from, to);
-        if !self.rules.hold(there.service, from, to) || change.total + self.rules.cost() - before > limit {
+        if !self.rules.allows_move(there.service, from, to)
+            || change.total + self.rules.cost() - before > limit
+        {
             self.rules.moved(there, to, from);
             return false;
         }
@@ -441,13 +452,13 @@ impl<const W: usize> State<W> {
         let (here, there, before) = (self.at(one), self.at(other), self.rules.cost());
         let (first, second) = (&self.tables.replicas[one], &self.tables.replicas[other]);
         let alike = u32::from(first.service == second.service);
-        if self.is_barred_once(one, there, alike) || self.is_barred_once(other, here, alike) {
+        if self.is_barred_after(one, there, alike) || self.is_barred_after(other, here, alike) {
             return false;
         }
         self.rules.moved(first, here, there);
         self.rules.moved(second, there, here);
-        let is_allowed =
-            self.rules.hold(first.service, here, there) && self.rules.hold(second.service, there, here);
+        let is_allowed = self.rules.allows_move(first.service, here, there)
+            && self.rules.allows_move(second.service, there, here);
         if !is_allowed || change.total + self.rules.cost() - before > limit {
             self.rules.moved(second, here, there);
             self.rules.moved(first, there, here);
@@ -461,58 +472,59 @@ impl<const W: usize> State<W> {
     fn put(&mut self, replica: usize, to: usize, change: &Change) {
         let from = self.at(replica);
         let demand = self.tables.replicas[replica].demand;
-        let (leaves, comes) = (self.room(replica, from), self.room(replica, to));
+        let (leaves, comes) = (self.footprint(replica, from), self.footprint(replica, to));
         let node = &mut self.nodes[from];
         (node.free, node.slack) = (plus(&node.free, &leaves), plus(&node.slack, &demand));
         node.cost = change.here;
         let node = &mut self.nodes[to];
-        (node.free, node.slack) = (less(&node.free, &comes), less(&node.slack, &demand));
+        (node.free, node.slack) = (minus(&node.free, &comes), minus(&node.slack, &demand));
         node.cost = change.there;
         self.cost += change.total;
         self.at[replica] = u32::try_from(to).unwrap_or(u32::MAX);
 
-        let place = self.places[replica] as usize;
+        let place = self.positions[replica] as usize;
         let list = &mut self.lists[from];
         list.swap_remove(place);
         if let Some(last) = list.get(place) {
-            self.places[*last as usize] = self.places[replica];
+            self.positions[*last as usize] = self.positions[replica];
         }
-        self.places[replica] = u32::try_from(self.lists[to].len()).unwrap_or(u32::MAX);
+        self.positions[replica] = u32::try_from(self.lists[to].len()).unwrap_or(u32::MAX);
         self.lists[to].push(u32::try_from(replica).unwrap_or(u32::MAX));
     }
 
     #[inline(always)]
     fn exchange(&mut self, one: usize, other: usize, change: &Change) {
         let (here, there) = (self.at(one), self.at(other));
-        let more = less(&self.tables.replicas[other].demand, &self.tables.replicas[one].demand);
+        let more = minus(&self.tables.replicas[other].demand, &self.tables.replicas[one].demand);
         let (free_here, free_there) = (self.free_after(here, one, other), self.free_after(there, other, one));
         let node = &mut self.nodes[here];
-        (node.free, node.slack, node.cost) = (free_here, less(&node.slack, &more), change.here);
+        (node.free, node.slack, node.cost) = (free_here, minus(&node.slack, &more), change.here);
         let node = &mut self.nodes[there];
         (node.free, node.slack, node.cost) = (free_there, plus(&node.slack, &more), change.there);
         self.cost += change.total;
         self.at.swap(one, other);
-        self.places.swap(one, other);
+        self.positions.swap(one, other);
         for replica in [one, other] {
-            self.lists[self.at[replica] as usize][self.places[replica] as usize] =
+            self.lists[self.at[replica] as usize][self.positions[replica] as usize] =
                 u32::try_from(replica).unwrap_or(u32::MAX);
         }
     }
 
     /// Returns a random replica of the same service, or of one connected to it by a dependency or channel.
-    pub(super) fn kin(&self, replica: usize, dice: u64) -> usize {
-        let service = self.rules.kin(self.tables.replicas[replica].service, (dice >> 32) as u32) as usize;
+    pub(super) fn random_related(&self, replica: usize, bits: u64) -> usize {
+        let service =
+            self.rules.random_related(self.tables.replicas[replica].service, (bits >> 32) as u32) as usize;
         let (first, end) = (self.tables.first[service] as usize, self.tables.first[service + 1] as usize);
         // The chosen service may have no replicas.
-        if first == end { replica } else { first + (dice & 0xffff_ffff) as usize % (end - first) }
+        if first == end { replica } else { first + (bits & 0xffff_ffff) as usize % (end - first) }
     }
 
     /// Returns the replicas whose pairwise cost changes when this one moves: those of its service and of its
     /// channel partners.
-    pub(super) fn bound(&self, replica: usize) -> impl Iterator<Item = usize> {
+    pub(super) fn pairwise_partners(&self, replica: usize) -> impl Iterator<Item = usize> {
         let service = self.tables.replicas[replica].service;
         let services =
-            self.bonds.count.then(|| self.rules.talks_to(service).iter().copied().chain([service]));
+            self.pairwise.has_costs.then(|| self.rules.talks_to(service).iter().copied().chain([service]));
         services.into_iter().flatten().flat_map(|service| self.tables.members(service))
     }
 
@@ -521,7 +533,7 @@ impl<const W: usize> State<W> {
     pub(super) fn connected(&self, replica: usize) -> impl Iterator<Item = usize> {
         let service = self.tables.replicas[replica].service;
         std::iter::once(service)
-            .chain(self.rules.beside(service))
+            .chain(self.rules.dependency_partners(service))
             .flat_map(|service| self.tables.members(service))
     }
 
@@ -529,6 +541,6 @@ impl<const W: usize> State<W> {
     /// applied.
     #[inline(always)]
     pub(super) fn keeps_rules(&self, replica: usize, from: usize) -> bool {
-        self.rules.hold(self.tables.replicas[replica].service, from, self.at(replica))
+        self.rules.allows_move(self.tables.replicas[replica].service, from, self.at(replica))
     }
 }

@@ -13,7 +13,7 @@ pub(super) struct Replica<const W: usize> {
     pub(super) demand: Row<W>,
     pub(super) service: u32,
     /// The replica's node before the search.
-    pub(super) home: u32,
+    pub(super) origin: u32,
     pub(super) move_cost: u32,
     pub(super) pinned: bool,
 }
@@ -36,15 +36,15 @@ pub(super) struct Tables<const W: usize> {
     pub(super) zones: Vec<u32>,
     pub(super) clusters: Vec<u32>,
     /// The running costs of each node.
-    pub(super) upkeep: Vec<Upkeep>,
+    pub(super) running_costs: Vec<RunningCost>,
     /// True if any node has running costs.
-    pub(super) has_upkeep: bool,
+    pub(super) has_running_costs: bool,
     pub(super) problem: std::sync::Arc<Problem>,
 }
 
 /// A node's running costs: power and price.
 #[derive(Clone, Copy)]
-pub(super) struct Upkeep {
+pub(super) struct RunningCost {
     /// Cost as soon as the node has a replica.
     pub(super) idle: i64,
     /// Cost per unit used of the first resource.
@@ -70,7 +70,7 @@ impl<const W: usize> Tables<W> {
             Replica {
                 demand: row(&replica.demand),
                 service: replica.service,
-                home: before[*number as usize],
+                origin: before[*number as usize],
                 move_cost: replica.move_cost,
                 pinned: replica.pinned,
             }
@@ -83,8 +83,9 @@ impl<const W: usize> Tables<W> {
             scarce[kind] = if problem.spare(kind) < 0 { resource.weight } else { 0 };
             returned[kind] = if resource.transient { 0 } else { !0 };
         }
-        let upkeep: Vec<Upkeep> = problem.nodes.iter().map(|node| Upkeep::of(node, &problem)).collect();
-        let margins = problem.nodes.iter().map(|node| less(&row(&node.capacity), &row(&node.safe)));
+        let upkeep: Vec<RunningCost> =
+            problem.nodes.iter().map(|node| RunningCost::of(node, &problem)).collect();
+        let margins = problem.nodes.iter().map(|node| minus(&row(&node.capacity), &row(&node.safe)));
         Self {
             replicas: replicas.collect(),
             margins: margins.collect(),
@@ -95,8 +96,8 @@ impl<const W: usize> Tables<W> {
             load_weights,
             scarce,
             returned,
-            has_upkeep: upkeep.iter().any(|of| of.idle > 0 || of.unit > 0),
-            upkeep,
+            has_running_costs: upkeep.iter().any(|of| of.idle > 0 || of.unit > 0),
+            running_costs: upkeep,
             problem,
         }
     }
@@ -108,7 +109,7 @@ impl<const W: usize> Tables<W> {
     }
 }
 
-impl Upkeep {
+impl RunningCost {
     fn of(node: &Node, problem: &Problem) -> Self {
         let (power, price) = (i64::from(problem.power_weight), i64::from(problem.price_weight));
         Self {
@@ -144,7 +145,7 @@ pub(super) fn plus<const W: usize>(a: &Row<W>, b: &Row<W>) -> Row<W> {
 }
 
 #[inline(always)]
-pub(super) fn less<const W: usize>(a: &Row<W>, b: &Row<W>) -> Row<W> {
+pub(super) fn minus<const W: usize>(a: &Row<W>, b: &Row<W>) -> Row<W> {
     std::array::from_fn(|k| a[k].wrapping_sub(b[k]))
 }
 
@@ -155,7 +156,7 @@ pub(super) fn masked<const W: usize>(a: &Row<W>, mask: &Row<W>) -> Row<W> {
 
 /// Returns `true` if no amount is negative.
 #[inline(always)]
-pub(super) fn all_there<const W: usize>(a: &Row<W>) -> bool {
+pub(super) fn is_non_negative<const W: usize>(a: &Row<W>) -> bool {
     let mut signs = 0;
     for amount in a {
         signs |= amount;

@@ -153,10 +153,10 @@ fn search_that_joins_another_goes_on_from_there_and_still_keeps_all_rules() {
     let (problem, before) = problem(2, 30, 300);
     let mut searches = [7, 8].map(|seed| Search::new(&problem, &before, seed).unwrap());
     searches.iter_mut().for_each(|search| (0..10).for_each(|block| search.advance(f64::from(block) / 20.0)));
-    let there = searches[0].present();
-    assert_ne!(searches[1].present(), there);
+    let there = searches[0].current();
+    assert_ne!(searches[1].current(), there);
     searches[1].join(&there.0);
-    assert_eq!(searches[1].present(), there);
+    assert_eq!(searches[1].current(), there);
     (10..20).for_each(|block| searches[1].advance(f64::from(block) / 20.0));
     let (placement, cost) = searches[1].best();
     assert_eq!(check(&problem, &before, placement).unwrap().total(), cost);
@@ -167,7 +167,7 @@ fn search_that_joins_another_goes_on_from_there_and_still_keeps_all_rules() {
 fn search_from_a_placement_that_is_not_allowed_is_refused() {
     let (problem, mut before) = problem(1, 8, 60);
     before[0] = before[1];
-    assert!(matches!(Search::new(&problem, &before, 1), Err(Refused::Broken(_))));
+    assert!(matches!(Search::new(&problem, &before, 1), Err(InvalidProblem::Violation(_))));
 }
 
 /// Returns two nodes with 10 of one resource, and one service with a replica that requests 5.
@@ -187,7 +187,7 @@ fn replica_may_stay_where_its_service_may_no_longer_be_but_none_may_come() {
     let mut problem = small();
     problem.nodes[0].safe = vec![0];
     problem.services[0].nodes = vec![true, false];
-    assert_eq!(check(&problem, &[0], &[1]), Err(Broken::Barred { service: 0, node: 1 }));
+    assert_eq!(check(&problem, &[0], &[1]), Err(ConstraintViolation::Barred { service: 0, node: 1 }));
     assert!(check(&problem, &[1], &[1]).is_ok());
     let problem = Arc::new(problem);
     assert_eq!(searched(&problem, &[0], 1, 4).0, [0]);
@@ -200,7 +200,10 @@ fn judge_asks_for_nothing_where_there_are_no_replicas_and_takes_nothing_for_gran
     problem.services.push(Service { zones_min: 1, ..Service::default() });
     assert!(check(&problem, &[0], &[0]).is_ok());
     problem.nodes[1].capacity.clear();
-    assert!(matches!(check(&problem, &[0], &[1]), Err(Broken::Capacity { node: 1, capacity: 0, .. })));
+    assert!(matches!(
+        check(&problem, &[0], &[1]),
+        Err(ConstraintViolation::Capacity { node: 1, capacity: 0, .. })
+    ));
 }
 
 #[test]
@@ -209,6 +212,6 @@ fn problem_that_cannot_be_counted_is_refused_and_has_no_moves() {
     problem.nodes.push(Node { capacity: vec![0], safe: vec![0], draw: u32::MAX, ..Node::default() });
     problem.power_weight = u32::MAX;
     let problem = Arc::new(problem);
-    assert_eq!(Search::new(&problem, &[0], 1).err(), Some(Refused::Costs));
+    assert_eq!(Search::new(&problem, &[0], 1).err(), Some(InvalidProblem::Costs));
     assert_eq!((moves(&problem, &[0], &[1], 9), repair(&problem, &[0], &[0])), (vec![], vec![]));
 }

@@ -1,9 +1,9 @@
 //! Invariants between journals and processes: every process belongs to a promise, every promise is kept, and
 //! none is lost or made twice. A promise is a node's commitment to run a replica under a fencing token.
 //!
-//! [`audit`] and [`continued`] hold at any moment, even during a crash. [`balance`] and [`undecided_ends`]
-//! hold once the fleet has settled, and [`resurrected`] once a deletion is complete. Each returns all
-//! violations that it finds.
+//! [`audit`] and [`lost_records`] hold at any moment, even during a crash. [`mismatches`] and
+//! [`unexplained_closes`] hold once the fleet has settled, and [`resurrected`] once a deletion is complete.
+//! Each returns all violations that it finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,20 +12,20 @@ use codeco_placement::ledger::LedgerRecord;
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::token::Token;
 
-use crate::books::promise;
-use crate::{Books, LedgerBook, Promise, Trouble, WorkloadProcess, workloads};
+use crate::journals::promise;
+use crate::{FleetJournals, LedgerJournal, Promise, TestError, WorkloadProcess, workloads};
 
 /// Checks the invariants that hold at any moment, for the running fleet in `state`. Returns the journals, for
-/// [`continued`], and the violations.
+/// [`lost_records`], and the violations.
 ///
 /// # Errors
-/// [`Trouble`]: a journal cannot be read.
-pub fn audit(state: &Path) -> Result<(Books, Vec<String>), Trouble> {
-    let before = Books::read(state)?;
+/// [`TestError`]: a journal cannot be read.
+pub fn audit(state: &Path) -> Result<(FleetJournals, Vec<String>), TestError> {
+    let before = FleetJournals::read(state)?;
     let processes = workloads(|mark| before.node_of(mark).is_some());
-    let after = Books::read(state)?;
-    let mut found = unpromised(&processes, &before, &after);
-    found.extend(histories(&after));
+    let after = FleetJournals::read(state)?;
+    let mut found = unpromised_processes(&processes, &before, &after);
+    found.extend(duplicate_promises(&after));
     Ok((after, found))
 }
 
@@ -33,7 +33,11 @@ pub fn audit(state: &Path) -> Result<(Books, Vec<String>), Trouble> {
 /// after it: a promise is journalled before its process starts, and closed only once the process is proven
 /// gone.
 #[must_use]
-pub fn unpromised(processes: &[WorkloadProcess], before: &Books, after: &Books) -> Vec<String> {
+pub fn unpromised_processes(
+    processes: &[WorkloadProcess],
+    before: &FleetJournals,
+    after: &FleetJournals,
+) -> Vec<String> {
     let mut found = Vec::new();
     for process in processes {
         let WorkloadProcess { replica, token, pid, .. } = process;
@@ -61,7 +65,7 @@ fn has(promises: &BTreeSet<Promise>, replica: &str, token: &str) -> bool {
 
 /// Finds promises made twice: after their token was closed, or by two nodes under one token.
 #[must_use]
-pub fn histories(books: &Books) -> Vec<String> {
+pub fn duplicate_promises(books: &FleetJournals) -> Vec<String> {
     let mut found = Vec::new();
     let mut makers: BTreeMap<Promise, &str> = BTreeMap::new();
     for (node, book) in &books.ledgers {
@@ -91,8 +95,8 @@ pub fn histories(books: &Books) -> Vec<String> {
 
 /// Finds lost records: every journal must begin with all the records that it held earlier.
 #[must_use]
-pub fn continued(earlier: &Books, now: &Books) -> Vec<String> {
-    let lost = |node: &String, old: &LedgerBook| {
+pub fn lost_records(earlier: &FleetJournals, now: &FleetJournals) -> Vec<String> {
+    let lost = |node: &String, old: &LedgerJournal| {
         let kept = now.ledgers.get(node).is_some_and(|new| new.records.starts_with(&old.records));
         (!kept).then(|| format!("the journal of {node} has lost some of its {} records", old.records.len()))
     };
@@ -102,7 +106,7 @@ pub fn continued(earlier: &Books, now: &Books) -> Vec<String> {
 /// Finds copies that were closed although their replica is wanted and has no newer token. Valid only for a
 /// settled fleet; before that, the newer decision may still be in flight.
 #[must_use]
-pub fn undecided_ends(books: &Books) -> Vec<String> {
+pub fn unexplained_closes(books: &FleetJournals) -> Vec<String> {
     let mut kept: BTreeMap<&str, Token> = BTreeMap::new();
     for (replica, (token, _)) in books.ledgers.values().flat_map(|book| &book.held) {
         let newest = kept.entry(replica).or_insert(*token);
@@ -126,11 +130,11 @@ pub fn undecided_ends(books: &Books) -> Vec<String> {
 
 /// Finds leftovers and new promises of an application whose deletion was complete in `earlier`.
 #[must_use]
-pub fn resurrected(earlier: &Books, now: &Books, app_uid: &str) -> Vec<String> {
+pub fn resurrected(earlier: &FleetJournals, now: &FleetJournals, app_uid: &str) -> Vec<String> {
     let is_of_app = |replica: &str| replica.rsplit_once('/').is_some_and(|(uid, _)| uid == app_uid);
     let mut found = Vec::new();
     for (node, book) in &now.ledgers {
-        let known = earlier.ledgers.get(node).map(LedgerBook::committed).unwrap_or_default();
+        let known = earlier.ledgers.get(node).map(LedgerJournal::committed).unwrap_or_default();
         let again = book.committed().into_iter().filter(|p| is_of_app(&p.replica) && !known.contains(p));
         found.extend(again.map(|p| format!("{node} promised {} of a deleted application", p.replica)));
         let held = book.held.keys().filter(|replica| is_of_app(replica));
@@ -148,15 +152,15 @@ pub fn resurrected(earlier: &Books, now: &Books, app_uid: &str) -> Vec<String> {
 /// Finds mismatches in a settled fleet. The home's mandates, the leads' mandates, the promises and the
 /// process groups must correspond one to one.
 #[must_use]
-pub fn balance(books: &Books, processes: &[WorkloadProcess]) -> Vec<String> {
+pub fn mismatches(books: &FleetJournals, processes: &[WorkloadProcess]) -> Vec<String> {
     let mut found = Vec::new();
     if books.home.leaving > 0 {
         found.push(format!("{} mandates are still to come back to the home", books.home.leaving));
     }
-    let mut keepers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut holders: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (node, book) in &books.ledgers {
         for (replica, (token, phase)) in &book.held {
-            keepers.entry(replica).or_default().push(node);
+            holders.entry(replica).or_default().push(node);
             if *phase != HeldPhase::Committed {
                 found.push(format!("{node} holds {replica} under {token} as {phase:?}"));
             }
@@ -179,7 +183,7 @@ pub fn balance(books: &Books, processes: &[WorkloadProcess]) -> Vec<String> {
         if books.leads.get(cluster).and_then(|lead| lead.get(replica)) != Some(&(*epoch, *mandate)) {
             found.push(format!("the lead of {cluster} does not know mandate {} of {replica}", mandate.0));
         }
-        let keepers = keepers.remove(replica.as_str()).unwrap_or_default();
+        let keepers = holders.remove(replica.as_str()).unwrap_or_default();
         let &[keeper] = keepers.as_slice() else {
             found.push(format!("{replica} is promised by {keepers:?}, expected by one node of {cluster}"));
             continue;
@@ -195,7 +199,7 @@ pub fn balance(books: &Books, processes: &[WorkloadProcess]) -> Vec<String> {
         }
     }
     found.extend(
-        keepers.keys().map(|replica| format!("{replica} is promised, and the home does not want it")),
+        holders.keys().map(|replica| format!("{replica} is promised, and the home does not want it")),
     );
     for (cluster, mandates) in &books.leads {
         for replica in mandates.keys() {

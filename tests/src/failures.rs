@@ -37,7 +37,7 @@ fn has_test(source: &str, name: &str) -> bool {
 }
 
 /// Returns the problems found in a page.
-fn found(page: &str) -> Vec<String> {
+fn problems(page: &str) -> Vec<String> {
     let mut found = Vec::new();
     let rows = page.lines().filter(|line| line.starts_with('|') && !line.starts_with("|---"));
     for row in rows.filter(|row| !row.starts_with("| What fails |")) {
@@ -75,13 +75,13 @@ fn failures_each_name_tests_that_exist() {
     let page = fs::read_to_string(docs().join("failures.md")).unwrap();
     let rows = page.lines().filter(|line| line.starts_with("| ")).count();
     assert!(rows > 30, "{rows} lines");
-    assert_eq!(found(&page), Vec::<String>::new());
+    assert_eq!(problems(&page), Vec::<String>::new());
 }
 
 #[test]
 fn failures_without_a_test_or_with_one_that_is_gone_are_found() {
     let good = "| x | ✅ y | – | [failures_each_name_tests_that_exist](../tests/src/failures.rs) |";
-    assert_eq!(found(good), Vec::<String>::new());
+    assert_eq!(problems(good), Vec::<String>::new());
     for (wrong, why) in [
         ("| x | ✅ y | – | – |", "names no test"),
         ("| x | y | – | [failures_each_name_tests_that_exist](../tests/src/failures.rs) |", "what goes on"),
@@ -91,7 +91,7 @@ fn failures_without_a_test_or_with_one_that_is_gone_are_found() {
         ("| x | ✅ y | – |", "columns"),
         ("[a](gone.md)", "does not exist"),
     ] {
-        let told = found(wrong).join("; ");
+        let told = problems(wrong).join("; ");
         assert!(told.contains(why), "{wrong}: {told}");
     }
 }

@@ -12,9 +12,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
-use crate::accounts::{audit, balance};
+use crate::accounts::{audit, mismatches};
 use crate::story::is_story;
-use crate::{Books, Lease, Trouble, host, mentioning, until, workloads};
+use crate::{FleetJournals, Lease, TestError, host, mentioning, until, workloads};
 
 /// Environment variable with the path of the program under test.
 pub(crate) const PROGRAM_VARIABLE: &str = "CODECO_PROGRAM";
@@ -33,7 +33,7 @@ pub fn program() -> &'static str {
 
 /// Size and lease length of a test fleet.
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub struct FleetShape {
     /// Number of clusters.
     pub clusters: u32,
     /// Number of nodes per cluster.
@@ -59,29 +59,29 @@ impl Fleet {
     /// Starts a fleet of [`program`], and waits until all members are ready.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub fn start(shape: Shape) -> Result<Self, Trouble> {
+    /// [`TestError`].
+    pub fn start(shape: FleetShape) -> Result<Self, TestError> {
         Self::start_with(shape, false)
     }
 
     /// Like `start`, with fault injection enabled if `faults` is set.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub fn start_with(shape: Shape, faults: bool) -> Result<Self, Trouble> {
+    /// [`TestError`].
+    pub fn start_with(shape: FleetShape, faults: bool) -> Result<Self, TestError> {
         Self::start_placed(shape, faults, |_| {})
     }
 
     /// Like `start_with`, but `place` may move members off their default loopback address before they start.
     ///
     /// # Errors
-    /// [`Trouble`].
+    /// [`TestError`].
     pub fn start_placed(
-        shape: Shape,
+        shape: FleetShape,
         faults: bool,
         place: impl FnOnce(&mut LocalFleet),
-    ) -> Result<Self, Trouble> {
-        let folder = folder("codeco-test-").map_err(Trouble::file(Path::new("temporary folder")))?;
+    ) -> Result<Self, TestError> {
+        let folder = folder("codeco-test-").map_err(TestError::file(Path::new("temporary folder")))?;
         let state = folder.path().join("state");
         let options = LocalOptions {
             program: vec![program().into()],
@@ -94,15 +94,15 @@ impl Fleet {
             hub_args: Vec::new(),
         };
         let mut local = LocalFleet::prepare(options)?;
-        local.host_at(host());
+        local.set_host(host());
         place(&mut local);
         let began = Instant::now();
         local.start_hub()?;
         local.wait_hub()?;
-        let lease = shape.lease.at_pace(began.elapsed());
+        let lease = shape.lease.scaled(began.elapsed());
         println!("hub ready after {:?}: leases of {lease:?}", began.elapsed());
         for at in 0..local.agents().len() {
-            local.tell_agent(at, ["--lease-ms".to_owned(), lease.as_millis().to_string()]);
+            local.add_agent_args(at, ["--lease-ms".to_owned(), lease.as_millis().to_string()]);
             local.start_agent(at)?;
         }
         for at in 0..local.agents().len() {
@@ -123,7 +123,7 @@ impl Fleet {
 
     /// Waits until every cluster has the full number of voters for its size. Until then it need not survive
     /// the loss of a voter.
-    fn wait_voters(&self, shape: Shape) -> Result<(), Trouble> {
+    fn wait_voters(&self, shape: FleetShape) -> Result<(), TestError> {
         let wanted = match shape.nodes {
             0..3 => 1,
             3..9 => 3,
@@ -142,8 +142,8 @@ impl Fleet {
     /// then all agents.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub fn write_context(&mut self) -> Result<(), Trouble> {
+    /// [`TestError`].
+    pub fn write_context(&mut self) -> Result<(), TestError> {
         let access = self.local.access()?;
         self.api = api(&self.local)?;
         let context = serde_json::json!({
@@ -152,7 +152,7 @@ impl Fleet {
                           "members": self.local.apis()}],
         });
         codeco_transport::identity::write_private(&self.contexts, context.to_string().as_bytes()).map_err(
-            |e| Trouble::Command { command: "(writing the file of contexts)".into(), said: e.to_string() },
+            |e| TestError::Command { command: "(writing the file of contexts)".into(), said: e.to_string() },
         )
     }
 
@@ -178,9 +178,9 @@ impl Fleet {
     /// Runs `codeco` and returns its standard output.
     ///
     /// # Errors
-    /// [`Trouble::Command`].
-    pub fn codeco(&self, arguments: &[&str]) -> Result<String, Trouble> {
-        let failed = |said| Trouble::Command { command: arguments.join(" "), said };
+    /// [`TestError::Command`].
+    pub fn codeco(&self, arguments: &[&str]) -> Result<String, TestError> {
+        let failed = |said| TestError::Command { command: arguments.join(" "), said };
         let output =
             self.command(arguments).stdin(Stdio::null()).output().map_err(|e| failed(e.to_string()))?;
         if !output.status.success() {
@@ -193,38 +193,38 @@ impl Fleet {
     /// Starts `codeco` without waiting for it.
     ///
     /// # Errors
-    /// [`Trouble::Command`].
-    pub fn begin(&self, arguments: &[&str]) -> Result<Child, Trouble> {
+    /// [`TestError::Command`].
+    pub fn spawn_codeco(&self, arguments: &[&str]) -> Result<Child, TestError> {
         let mut command = self.command(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
-        command.spawn().map_err(|e| Trouble::Command { command: arguments.join(" "), said: e.to_string() })
+        command.spawn().map_err(|e| TestError::Command { command: arguments.join(" "), said: e.to_string() })
     }
 
     /// Runs `codeco` as a user who can reach only that agent.
     ///
     /// # Errors
-    /// [`Trouble::Command`].
-    pub fn codeco_at(&self, agent: usize, arguments: &[&str]) -> Result<String, Trouble> {
+    /// [`TestError::Command`].
+    pub fn codeco_at(&self, agent: usize, arguments: &[&str]) -> Result<String, TestError> {
         let api = format!("https://{}", self.local.agents()[agent].api());
-        self.ask("https://127.0.0.1:9", &[api], arguments)
+        self.codeco_via("https://127.0.0.1:9", &[api], arguments)
     }
 
     /// Runs `codeco` as a user who can reach only the hub, so that no other member answers in its place.
     ///
     /// # Errors
-    /// [`Trouble::Command`].
-    pub fn codeco_at_hub(&self, arguments: &[&str]) -> Result<String, Trouble> {
-        self.ask(&self.local.access()?.server, &[], arguments)
+    /// [`TestError::Command`].
+    pub fn codeco_at_hub(&self, arguments: &[&str]) -> Result<String, TestError> {
+        self.codeco_via(&self.local.access()?.server, &[], arguments)
     }
 
-    fn ask(&self, server: &str, members: &[String], arguments: &[&str]) -> Result<String, Trouble> {
+    fn codeco_via(&self, server: &str, members: &[String], arguments: &[&str]) -> Result<String, TestError> {
         let access = self.local.access()?;
         let context = serde_json::json!({
             "current": "test",
             "contexts": [{"name": "test", "server": server, "ca": access.ca, "token": access.token,
                           "members": members}],
         });
-        let failed = |said| Trouble::Command { command: arguments.join(" "), said };
+        let failed = |said| TestError::Command { command: arguments.join(" "), said };
         let path = self.contexts.with_file_name("at.yaml");
         codeco_transport::identity::write_private(&path, context.to_string().as_bytes())
             .map_err(|e| failed(e.to_string()))?;
@@ -232,8 +232,8 @@ impl Fleet {
         let output = command.env("CODECO_CONFIG", &path).stdin(Stdio::null()).output();
         let output = output.map_err(|e| failed(e.to_string()))?;
         if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            return Err(failed(format!("{}: {said}", output.status)));
+            let printed = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            return Err(failed(format!("{}: {printed}", output.status)));
         }
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
@@ -241,24 +241,24 @@ impl Fleet {
     /// Lists the objects of `get KIND` directly from the API, without starting a process.
     ///
     /// # Errors
-    /// [`Trouble::Command`].
-    pub fn get<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, Trouble> {
-        self.api.list(kind).map_err(|said| Trouble::Command { command: format!("get {kind}"), said })
+    /// [`TestError::Command`].
+    pub fn get<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, TestError> {
+        self.api.list(kind).map_err(|said| TestError::Command { command: format!("get {kind}"), said })
     }
 
     /// Lists the applications.
     ///
     /// # Errors
-    /// [`Trouble::Command`].
-    pub fn apps(&self) -> Result<Vec<AppView>, Trouble> {
+    /// [`TestError::Command`].
+    pub fn apps(&self) -> Result<Vec<AppView>, TestError> {
         self.get("apps")
     }
 
     /// Lists the replicas.
     ///
     /// # Errors
-    /// [`Trouble::Command`].
-    pub fn replicas(&self) -> Result<Vec<ReplicaView>, Trouble> {
+    /// [`TestError::Command`].
+    pub fn replicas(&self) -> Result<Vec<ReplicaView>, TestError> {
         self.get("replicas")
     }
 
@@ -266,8 +266,8 @@ impl Fleet {
     /// before the node's own report has arrived.
     ///
     /// # Errors
-    /// [`Trouble::InVain`].
-    pub fn running(&self) -> Result<Vec<ReplicaView>, Trouble> {
+    /// [`TestError::Timeout`].
+    pub fn running(&self) -> Result<Vec<ReplicaView>, TestError> {
         self.until("every ready replica's process is known", |fleet| {
             let mut replicas = fleet.replicas().map_err(|e| e.to_string())?;
             replicas.retain(|replica| replica.ready);
@@ -279,8 +279,8 @@ impl Fleet {
     /// Returns the plan for the single application in `file`, retrying until every cluster has bid in time.
     ///
     /// # Errors
-    /// [`Trouble::InVain`].
-    pub fn plan(&self, file: &str) -> Result<PlanView, Trouble> {
+    /// [`TestError::Timeout`].
+    pub fn plan(&self, file: &str) -> Result<PlanView, TestError> {
         self.until("a plan with all bids", |fleet| {
             let text = fleet.codeco(&["plan", "-f", file, "-o", "json"]).map_err(|e| e.to_string())?;
             let mut plans: Vec<PlanView> = serde_json::from_str(&text).map_err(|e| format!("{e}: {text}"))?;
@@ -293,33 +293,33 @@ impl Fleet {
     /// Lists the nodes.
     ///
     /// # Errors
-    /// [`Trouble::Command`].
-    pub fn nodes(&self) -> Result<Vec<NodeView>, Trouble> {
+    /// [`TestError::Command`].
+    pub fn nodes(&self) -> Result<Vec<NodeView>, TestError> {
         self.get("nodes")
     }
 
     /// Writes a manifest into a file for `apply -f`.
     ///
     /// # Errors
-    /// [`Trouble::File`].
-    pub fn write_manifest(&self, name: &str, text: &str) -> Result<String, Trouble> {
+    /// [`TestError::File`].
+    pub fn write_manifest(&self, name: &str, text: &str) -> Result<String, TestError> {
         let path = self.state.join(format!("{name}.yaml"));
-        fs::write(&path, text).map_err(Trouble::file(&path))?;
+        fs::write(&path, text).map_err(TestError::file(&path))?;
         Ok(path.display().to_string())
     }
 
     /// Polls until the closure returns `Ok`.
     ///
     /// # Errors
-    /// [`Trouble::InVain`], with the tail of every log.
+    /// [`TestError::Timeout`], with the tail of every log.
     pub fn until<T>(
         &self,
         what: &str,
-        mut look: impl FnMut(&Self) -> Result<T, String>,
-    ) -> Result<T, Trouble> {
-        until(what, || look(self)).map_err(|trouble| match trouble {
-            Trouble::InVain { what, seconds, last, .. } => {
-                Trouble::InVain { what, seconds, last, logs: self.logs() }
+        mut poll: impl FnMut(&Self) -> Result<T, String>,
+    ) -> Result<T, TestError> {
+        until(what, || poll(self)).map_err(|trouble| match trouble {
+            TestError::Timeout { what, seconds, last, .. } => {
+                TestError::Timeout { what, seconds, last, logs: self.logs() }
             }
             other => other,
         })
@@ -329,9 +329,9 @@ impl Fleet {
     /// its journals match its processes.
     ///
     /// # Errors
-    /// [`Trouble::InVain`] with the remaining mismatches; [`Trouble::Accounts`] if a safety invariant is
+    /// [`TestError::Timeout`] with the remaining mismatches; [`TestError::Accounts`] if a safety invariant is
     /// violated.
-    pub fn settle(&self, wanted: &[(String, u32)]) -> Result<Books, Trouble> {
+    pub fn settle(&self, wanted: &[(String, u32)]) -> Result<FleetJournals, TestError> {
         self.until("every application is ready", |fleet| {
             let apps = fleet.apps().map_err(|e| e.to_string())?;
             let mut found: Vec<(String, u32)> = apps
@@ -344,11 +344,11 @@ impl Fleet {
         })?;
         self.until("the accounts balance", |fleet| {
             let (books, found) = audit(fleet.state()).map_err(|e| e.to_string())?;
-            if let Err(trouble) = Trouble::unless_empty(found) {
+            if let Err(trouble) = TestError::unless_empty(found) {
                 return Ok(Err(trouble));
             }
             let processes = workloads(|mark| books.node_of(mark).is_some());
-            let found = balance(&books, &processes);
+            let found = mismatches(&books, &processes);
             if found.is_empty() { Ok(Ok(books)) } else { Err(found.join("\n  ")) }
         })?
     }
@@ -379,8 +379,8 @@ impl Fleet {
     /// Kills all guards. The kernel then kills their workloads.
     ///
     /// # Errors
-    /// [`Trouble::InVain`].
-    pub fn kill_guards(&self) -> Result<(), Trouble> {
+    /// [`TestError::Timeout`].
+    pub fn kill_guards(&self) -> Result<(), TestError> {
         let guards = self.guards();
         guards.iter().copied().for_each(kill);
         self.until("the guards are gone", |fleet| {
@@ -392,10 +392,10 @@ impl Fleet {
     /// Stops the fleet gracefully and returns any leftover processes of members, guards and workloads.
     ///
     /// # Errors
-    /// [`Trouble`]: the journals cannot be read.
-    pub fn stop(&mut self) -> Result<Vec<String>, Trouble> {
+    /// [`TestError`]: the journals cannot be read.
+    pub fn stop(&mut self) -> Result<Vec<String>, TestError> {
         let killed = self.local.stop();
-        let books = Books::read(&self.state)?;
+        let books = FleetJournals::read(&self.state)?;
         let mut left: Vec<String> =
             killed.iter().map(|name| format!("{name} did not stop in time")).collect();
         left.extend(mentioning(&self.state.display().to_string()).into_iter().map(|(_, line)| line));
@@ -410,7 +410,7 @@ impl Drop for Fleet {
     /// running.
     fn drop(&mut self) {
         self.local.stop();
-        let marks = Books::read(&self.state).map(|books| {
+        let marks = FleetJournals::read(&self.state).map(|books| {
             let marks = books.ledgers.into_values().map(|book| book.mark);
             marks.collect::<Vec<_>>()
         });
@@ -423,9 +423,9 @@ impl Drop for Fleet {
     }
 }
 
-fn api(local: &LocalFleet) -> Result<Api, Trouble> {
+fn api(local: &LocalFleet) -> Result<Api, TestError> {
     Api::new(&local.access()?, local.apis())
-        .map_err(|said| Trouble::Command { command: "(access to the API)".into(), said })
+        .map_err(|said| TestError::Command { command: "(access to the API)".into(), said })
 }
 
 /// Creates a temporary folder for files and logs. Within a story it is not removed on drop: the runner

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::Trouble;
+use crate::TestError;
 
 /// A manifest with the services `single` (fence) and `free` (autonomous), of three replicas each, that log to
 /// `history`. A copy begins when its process starts, before it is ready, and ends when it receives SIGTERM.
@@ -68,8 +68,9 @@ pub struct Line {
 ///
 /// # Errors
 /// If the file cannot be read.
-pub fn history(path: &Path) -> Result<Vec<Line>, Trouble> {
-    let text = fs::read_to_string(path).map_err(|source| Trouble::File { path: path.to_owned(), source })?;
+pub fn history(path: &Path) -> Result<Vec<Line>, TestError> {
+    let text =
+        fs::read_to_string(path).map_err(|source| TestError::File { path: path.to_owned(), source })?;
     Ok(text.lines().filter_map(line).collect())
 }
 

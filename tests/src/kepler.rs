@@ -7,25 +7,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
-use crate::Trouble;
+use crate::TestError;
 
 /// A fake Kepler server; stops on drop.
 #[derive(Debug)]
-pub struct PlayedKepler {
+pub struct FakeKepler {
     address: SocketAddr,
     ended: Arc<AtomicBool>,
     server: Option<JoinHandle<()>>,
 }
 
-impl PlayedKepler {
+impl FakeKepler {
     /// Starts a server that answers each request with the text that the closure returns at that time.
     ///
     /// # Errors
-    /// [`Trouble::File`]: no port is free.
-    pub fn start(say: impl Fn() -> String + Send + 'static) -> Result<Self, Trouble> {
-        let failed = Trouble::file(std::path::Path::new("a port of Kepler"));
+    /// [`TestError::File`]: no port is free.
+    pub fn start(metrics: impl Fn() -> String + Send + 'static) -> Result<Self, TestError> {
+        let failed = TestError::file(std::path::Path::new("a port of Kepler"));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
-        let failed = Trouble::file(std::path::Path::new("a port of Kepler"));
+        let failed = TestError::file(std::path::Path::new("a port of Kepler"));
         let address = listener.local_addr().map_err(failed)?;
         let ended = Arc::new(AtomicBool::new(false));
         let until = Arc::clone(&ended);
@@ -35,7 +35,7 @@ impl PlayedKepler {
                     return;
                 }
                 // The client may have disconnected.
-                let _ = answer(&stream, &say());
+                let _ = answer(&stream, &metrics());
             }
         });
         Ok(Self { address, ended, server: Some(server) })
@@ -47,7 +47,7 @@ impl PlayedKepler {
     ///
     /// # Errors
     /// As [`start`](Self::start).
-    pub fn drawing(watts: f64) -> Result<Self, Trouble> {
+    pub fn drawing(watts: f64) -> Result<Self, TestError> {
         let began = Instant::now();
         Self::start(move || {
             let joules = watts * (0.25 * began.elapsed().as_secs_f64() + 0.75 * busy_seconds());
@@ -86,7 +86,7 @@ fn answer(mut stream: &TcpStream, text: &str) -> std::io::Result<()> {
     )
 }
 
-impl Drop for PlayedKepler {
+impl Drop for FakeKepler {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
         // Connect to wake the server thread; a failure means that it has already exited.

@@ -6,38 +6,38 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod accounts;
-mod books;
+mod error;
 #[cfg(test)]
 mod failures;
 mod fleet;
 pub mod history;
+mod journals;
 mod kepler;
 mod kubernetes;
-mod looks;
+mod lease_length;
 mod manifest;
 mod needs;
 pub mod netlab;
-mod pace;
 mod pods;
+mod polling;
 mod process_table;
 mod real_node;
 #[cfg(test)]
 mod released;
 pub mod story;
-mod trouble;
 mod watch;
 
-pub use books::{Books, HomeBook, LedgerBook, Promise};
-pub use fleet::{Fleet, Shape, folder, program};
-pub use kepler::PlayedKepler;
+pub use error::TestError;
+pub use fleet::{Fleet, FleetShape, folder, program};
+pub use journals::{FleetJournals, HomeJournals, LedgerJournal, Promise};
+pub use kepler::FakeKepler;
 pub use kubernetes::{cluster, kubernetes};
-pub use looks::{PATIENCE, until};
+pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
 pub use needs::{CONTAINERS, FAKETIME, KUBERNETES, NETWORKS, PROMETHEUS};
-pub use pace::Lease;
 pub use pods::{PodEvent, PodLog};
+pub use polling::{WAIT_TIMEOUT, until};
 pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, mentioning, workloads};
 pub use real_node::{Containers, IMAGE, RealNode};
 pub use story::{Story, host, never};
-pub use trouble::Trouble;
-pub use watch::{Watch, Watched};
+pub use watch::{Watch, WatchReport};

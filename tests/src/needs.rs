@@ -37,5 +37,5 @@ pub static PROMETHEUS: Need = Need::of(|| {
 
 /// Builds the Kubernetes binaries, unless they exist.
 fn build() -> Result<(), String> {
-    Tools::ready(&mut |what| println!("{what}")).map(drop).map_err(|e| e.to_string())
+    Tools::find_or_build(&mut |what| println!("{what}")).map(drop).map_err(|e| e.to_string())
 }

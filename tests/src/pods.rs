@@ -9,7 +9,7 @@ use codeco_protocol::units::MilliCpu;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::Trouble;
+use crate::TestError;
 
 /// User agents of programs other than CODECO.
 const OTHERS: [&str; 4] = ["kubectl", "kube-controller-manager", "kube-scheduler", "kwok"];
@@ -54,7 +54,7 @@ struct Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PodEvent {
     /// An agent created the pod on a node.
-    Made {
+    Created {
         /// The node.
         node: String,
         /// The pod's CPU request.
@@ -66,7 +66,7 @@ pub enum PodEvent {
         node: String,
     },
     /// An agent requested the pod's deletion.
-    Ended,
+    DeleteRequested,
     /// The pod is gone, or none of its containers runs any more.
     Gone,
 }
@@ -94,9 +94,9 @@ impl PodLog {
     /// Reads the audit log of an API server, skipping a line that is still being written.
     ///
     /// # Errors
-    /// [`Trouble::File`].
-    pub fn read(path: &Path) -> Result<Self, Trouble> {
-        let text = std::fs::read_to_string(path).map_err(Trouble::file(path))?;
+    /// [`TestError::File`].
+    pub fn read(path: &Path) -> Result<Self, TestError> {
+        let text = std::fs::read_to_string(path).map_err(TestError::file(path))?;
         let mut all: Vec<(u64, String, PodEvent)> = text
             .lines()
             .filter(|line| line.contains("\"pods\""))
@@ -115,19 +115,22 @@ impl PodLog {
     #[must_use]
     pub fn ended_since(&self, from: usize) -> BTreeSet<String> {
         let since = self.0.iter().skip(from);
-        since.filter(|(.., event)| *event == PodEvent::Ended).map(|(_, pod, _)| pod.clone()).collect()
+        since
+            .filter(|(.., event)| *event == PodEvent::DeleteRequested)
+            .map(|(_, pod, _)| pod.clone())
+            .collect()
     }
 
     /// Finds our pods that did not fit on their node when they were created. Each node has `cpu`. Each
     /// foreign pod takes `foreign`, and counts once it has been bound for `lag` microseconds.
     #[must_use]
-    pub fn overdrawn(&self, cpu: MilliCpu, foreign: MilliCpu, lag: u64) -> Vec<String> {
+    pub fn overcommitted(&self, cpu: MilliCpu, foreign: MilliCpu, lag: u64) -> Vec<String> {
         // By pod: its node, its CPU request and, for a foreign pod, the time of binding.
         let mut there: BTreeMap<&str, (&str, MilliCpu, Option<u64>)> = BTreeMap::new();
         let mut found = Vec::new();
         for (at, pod, event) in &self.0 {
             match event {
-                PodEvent::Made { node, cpu: wanted } => {
+                PodEvent::Created { node, cpu: wanted } => {
                     there.insert(pod, (node, *wanted, None));
                     let is_known = |since: &Option<u64>| since.is_none_or(|since| since + lag <= *at);
                     let known = there.values().filter(|(on, _, since)| on == node && is_known(since));
@@ -142,7 +145,7 @@ impl PodLog {
                 PodEvent::Gone => {
                     there.remove(pod.as_str());
                 }
-                PodEvent::Ended => {}
+                PodEvent::DeleteRequested => {}
             }
         }
         found
@@ -160,11 +163,14 @@ fn event_of(line: &Line) -> Option<PodEvent> {
             let containers = body["spec"]["containers"].as_array()?.iter();
             let cpu = containers.filter_map(|c| c["resources"]["requests"]["cpu"].as_str());
             let cpu = cpu.filter_map(|text| MilliCpu::parse_quantity(text).ok()).map(|cpu| cpu.0).sum();
-            Some(PodEvent::Made { node: body["spec"]["nodeName"].as_str()?.to_owned(), cpu: MilliCpu(cpu) })
+            Some(PodEvent::Created {
+                node: body["spec"]["nodeName"].as_str()?.to_owned(),
+                cpu: MilliCpu(cpu),
+            })
         }
         ("create", "binding") => Some(PodEvent::Bound { node: body["target"]["name"].as_str()?.to_owned() }),
         ("patch", "status") if line.user_agent.starts_with("kubectl") => Some(PodEvent::Gone),
-        ("delete", "") if is_ours => Some(PodEvent::Ended),
+        ("delete", "") if is_ours => Some(PodEvent::DeleteRequested),
         ("delete", "") if body["gracePeriodSeconds"] == 0 => Some(PodEvent::Gone),
         _ => None,
     }
@@ -183,12 +189,12 @@ mod tests {
 
     #[test]
     fn promise_beyond_what_was_known_to_be_free_is_found_and_one_made_before_is_none() {
-        let made = |node: &str| PodEvent::Made { node: node.into(), cpu: MilliCpu(600) };
+        let made = |node: &str| PodEvent::Created { node: node.into(), cpu: MilliCpu(600) };
         let bound = PodEvent::Bound { node: "a".into() };
         let log = |events: Vec<(u64, &str, PodEvent)>| {
             PodLog(events.into_iter().map(|(at, pod, event)| (at, pod.to_owned(), event)).collect())
         };
-        let of = |log: &PodLog| log.overdrawn(MilliCpu(1_000), MilliCpu(500), 10).len();
+        let of = |log: &PodLog| log.overcommitted(MilliCpu(1_000), MilliCpu(500), 10).len();
         assert_eq!(of(&log(vec![(1, "f", bound.clone()), (5, "p", made("a"))])), 0, "nobody knew of it yet");
         assert_eq!(of(&log(vec![(1, "f", bound.clone()), (50, "p", made("a"))])), 1);
         assert_eq!(of(&log(vec![(1, "f", bound.clone()), (50, "p", made("b"))])), 0);

@@ -23,20 +23,20 @@ pub struct WorkloadProcess {
 /// Lists the workload processes whose guard id satisfies `ours`. The scan is not atomic: each process existed
 /// at some moment of it, but not necessarily all at once.
 pub fn workloads(ours: impl Fn(&str) -> bool) -> Vec<WorkloadProcess> {
-    Looks::default().workloads(ours)
+    ProcessScanner::default().workloads(ours)
 }
 
 /// Scans the process table repeatedly. Reading a process's environment is slow, so known processes are seldom
 /// read again.
 #[derive(Debug, Default)]
-pub(crate) struct Looks {
+pub(crate) struct ProcessScanner {
     number: u32,
     /// Processes of the last scan, sorted by id.
-    known: Vec<Known>,
+    known: Vec<ScannedProcess>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct ScannedProcess {
     pid: u32,
     /// Number of the scan that found it.
     since: u32,
@@ -45,9 +45,9 @@ struct Known {
 
 /// A new process is read in each of its first this many scans, because it gets its environment only at
 /// `exec`. Later it is read once in this many scans.
-const EARLY: u32 = 16;
+const REREAD_SCANS: u32 = 16;
 
-impl Looks {
+impl ProcessScanner {
     /// Like [`workloads`], but an exited process may be listed until its parent reaps it.
     pub(crate) fn workloads(&mut self, ours: impl Fn(&str) -> bool) -> Vec<WorkloadProcess> {
         self.number += 1;
@@ -57,10 +57,10 @@ impl Looks {
         pids.sort_unstable();
         for pid in pids {
             while known.next_if(|gone| gone.pid < pid).is_some() {}
-            let new = Known { pid, since: self.number, workload: None };
+            let new = ScannedProcess { pid, since: self.number, workload: None };
             let mut process = known.next_if(|known| known.pid == pid).unwrap_or(new);
-            let is_early = process.workload.is_none() && self.number - process.since < EARLY;
-            if is_early || self.number.wrapping_add(pid).is_multiple_of(EARLY) {
+            let is_early = process.workload.is_none() && self.number - process.since < REREAD_SCANS;
+            if is_early || self.number.wrapping_add(pid).is_multiple_of(REREAD_SCANS) {
                 process.workload = read(pid);
             }
             found.extend(process.workload.as_ref().filter(|workload| ours(&workload.guard)).cloned());
@@ -99,7 +99,8 @@ pub fn mentioning(text: &str) -> Vec<(u32, String)> {
 pub fn children(parent: u32) -> impl Iterator<Item = u32> {
     let parent_of = |pid: u32| {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        // The name in parentheses may itself hold spaces and parentheses; the parent is the second field after it.
+        // The name in parentheses may itself hold spaces and parentheses; the parent is the second field
+        // after it.
         stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse::<u32>().ok()
     };
     pids().filter(move |pid| parent_of(*pid) == Some(parent))
@@ -149,16 +150,16 @@ mod tests {
             "read line; exec env CODECO_GUARD=ours CODECO_REPLICA=a/b-0 CODECO_FENCING_TOKEN=1 sleep 60";
         let mut child = Command::new("sh").args(["-c", run]).stdin(Stdio::piped()).spawn().unwrap();
         let pid = child.id();
-        let mut looks = Looks::default();
+        let mut looks = ProcessScanner::default();
         let mut found = |times: u32| {
             (0..times)
                 .flat_map(|_| looks.workloads(|guard| guard == "ours"))
                 .any(|process| process.pid == pid)
         };
-        let before = found(3 * EARLY);
+        let before = found(3 * REREAD_SCANS);
         child.stdin.take().unwrap().write_all(b"\n").unwrap();
         let runs = until("it to be a workload", || read(pid).ok_or_else(|| "a stranger".to_owned()));
-        let after = found(EARLY);
+        let after = found(REREAD_SCANS);
         child.kill().unwrap();
         child.wait().unwrap();
         runs.unwrap();

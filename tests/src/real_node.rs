@@ -10,7 +10,7 @@ use codeco_console::kubernetes::{Cluster, Tools};
 use codeco_console::local::free_address;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{Trouble, until};
+use crate::{TestError, until};
 
 /// The only available image: a shell and `sleep`. No registry is contacted.
 pub const IMAGE: &str = "codeco.test/box:1";
@@ -46,15 +46,15 @@ pub struct Containers {
 #[derive(Debug)]
 pub struct RealNode {
     /// Declared first, so that the kubelet ends before the runtime.
-    _kubelet: Killed,
+    _kubelet: KillOnDrop,
     containers: Containers,
 }
 
 /// A process that is killed on drop.
 #[derive(Debug)]
-struct Killed(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -78,14 +78,14 @@ impl Containers {
     /// Starts containerd with all its files in `folder`.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub fn start(folder: &Path) -> Result<Self, Trouble> {
-        fs::create_dir_all(folder).map_err(Trouble::file(folder))?;
+    /// [`TestError`].
+    pub fn start(folder: &Path) -> Result<Self, TestError> {
+        fs::create_dir_all(folder).map_err(TestError::file(folder))?;
         let at = folder.display();
         // A node without a network configuration never becomes ready. The plugin is never called.
         let network = r#"{"cniVersion": "0.4.0", "name": "none", "plugins": [{"type": "loopback"}]}"#;
         let networks = folder.join("net");
-        fs::create_dir_all(&networks).map_err(Trouble::file(&networks))?;
+        fs::create_dir_all(&networks).map_err(TestError::file(&networks))?;
         write(&networks, "none.conflist", network)?;
         // On some machines even root cannot lower a process's OOM score.
         let config = write(
@@ -146,8 +146,8 @@ impl RealNode {
     /// Adds a node to a cluster, and waits until its kubelet has reported it ready to the API server.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub fn start(tools: &Tools, cluster: &Cluster, folder: &Path, name: &str) -> Result<Self, Trouble> {
+    /// [`TestError`].
+    pub fn start(tools: &Tools, cluster: &Cluster, folder: &Path, name: &str) -> Result<Self, TestError> {
         let folder = folder.join(name);
         let containers = Containers::start(&folder)?;
         let at = folder.display();
@@ -180,7 +180,7 @@ impl RealNode {
             format!("--cert-dir={at}/kubelet/pki"),
             format!("--hostname-override={name}"),
         ];
-        let kubelet = Killed(spawn(&tools.program("kubelet"), &arguments, &folder)?);
+        let kubelet = KillOnDrop(spawn(&tools.program("kubelet"), &arguments, &folder)?);
         until("the kubelet says that its node is ready", || {
             let path = "-o=jsonpath={.status.conditions[?(@.type==\"Ready\")].message}{.spec.taints}";
             let said =
@@ -201,20 +201,20 @@ impl RealNode {
     }
 }
 
-fn write(folder: &Path, name: &str, text: &str) -> Result<PathBuf, Trouble> {
+fn write(folder: &Path, name: &str, text: &str) -> Result<PathBuf, TestError> {
     let path = folder.join(name);
-    fs::write(&path, text).map_err(Trouble::file(&path)).map(|()| path)
+    fs::write(&path, text).map_err(TestError::file(&path)).map(|()| path)
 }
 
 /// Starts a program that logs into `folder`. The kernel kills it when this process dies.
-fn spawn(program: &Path, arguments: &[String], folder: &Path) -> Result<Child, Trouble> {
+fn spawn(program: &Path, arguments: &[String], folder: &Path) -> Result<Child, TestError> {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     let path = folder.join(format!("{name}.log"));
-    let log = fs::File::create(&path).map_err(Trouble::file(&path))?;
-    let errors = log.try_clone().map_err(Trouble::file(&path))?;
+    let log = fs::File::create(&path).map_err(TestError::file(&path))?;
+    let errors = log.try_clone().map_err(TestError::file(&path))?;
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]).arg(program).args(arguments);
-    command.stdin(Stdio::null()).stdout(log).stderr(errors).spawn().map_err(Trouble::file(program))
+    command.stdin(Stdio::null()).stdout(log).stderr(errors).spawn().map_err(TestError::file(program))
 }
 
 fn signal(child: &Child, signal: Signal) {
@@ -227,6 +227,6 @@ fn run(command: &mut Command) -> Result<String, String> {
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-fn trouble(command: &str, said: String) -> Trouble {
-    Trouble::Tool { command: command.to_owned(), said }
+fn trouble(command: &str, said: String) -> TestError {
+    TestError::Tool { command: command.to_owned(), said }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::Books;
+use crate::FleetJournals;
 
 /// The output of `codeco get replicas` of that fleet: service and index, node, token.
 const REPLICAS_OF_9B392F5: [(&str, &str, &str); 9] = [
@@ -21,7 +21,7 @@ const REPLICAS_OF_9B392F5: [(&str, &str, &str); 9] = [
 
 #[test]
 fn journals_of_9b392f5_give_homes_leads_and_nodes_the_replicas_that_ran() {
-    let books = Books::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("released/9b392f5")).unwrap();
+    let books = FleetJournals::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("released/9b392f5")).unwrap();
     let mut held = BTreeSet::new();
     for (node, ledger) in &books.ledgers {
         for (replica, (token, _)) in &ledger.held {
@@ -29,7 +29,7 @@ fn journals_of_9b392f5_give_homes_leads_and_nodes_the_replicas_that_ran() {
             assert_eq!((epoch, mandate), (token.epoch, token.mandate), "{replica} at its lead");
             let wanted = (epoch, Some((mandate, ledger.cluster.clone())));
             assert_eq!(books.home.replicas[replica], wanted, "{replica} at its home");
-            assert_eq!(books.home.copied[replica], 2, "keepers of {replica}");
+            assert_eq!(books.home.backups[replica], 2, "keepers of {replica}");
             held.insert((replica.split_once('/').unwrap().1, node.as_str(), token.to_string()));
         }
     }

@@ -9,19 +9,19 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crate::manifest::FENCED;
-use crate::process_table::{Looks, WorkloadProcess, is_alive, is_stopped};
-use crate::story::note;
+use crate::process_table::{ProcessScanner, WorkloadProcess, is_alive, is_stopped};
+use crate::story::record_violation;
 
 /// Pause between two scans.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Scans between two checks for new guards.
-const LOOKS_PER_LISTING: u64 = 16;
+const SCANS_PER_LISTING: u64 = 16;
 
 /// The findings of a watch.
 #[derive(Debug, Clone, Default)]
-pub struct Watched {
+pub struct WatchReport {
     /// Number of scans.
-    pub looks: u64,
+    pub scans: u64,
     /// Processes of fenced replicas found, summed over all scans.
     pub seen: u64,
     /// Descriptions of the replicas that ran twice at the same moment.
@@ -32,7 +32,7 @@ pub struct Watched {
 #[derive(Debug)]
 pub struct Watch {
     stop: Arc<AtomicBool>,
-    watched: Arc<Mutex<Watched>>,
+    watched: Arc<Mutex<WatchReport>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -41,20 +41,20 @@ impl Watch {
     #[must_use]
     pub fn start(state: &Path) -> Self {
         let (stop, watched) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::default()));
-        let (told, seen, state) = (Arc::clone(&stop), Arc::clone(&watched), state.to_owned());
-        let thread = std::thread::spawn(move || watch(&state, &told, &seen));
+        let (stop_flag, seen, state) = (Arc::clone(&stop), Arc::clone(&watched), state.to_owned());
+        let thread = std::thread::spawn(move || watch(&state, &stop_flag, &seen));
         Self { stop, watched, thread: Some(thread) }
     }
 
     /// Returns the findings so far.
     #[must_use]
-    pub fn so_far(&self) -> Watched {
+    pub fn so_far(&self) -> WatchReport {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Ends the watch.
     #[must_use]
-    pub fn end(mut self) -> Watched {
+    pub fn end(mut self) -> WatchReport {
         self.stop.store(true, Ordering::Release);
         if let Some(thread) = self.thread.take() {
             // If the thread panicked, its earlier findings are still returned.
@@ -71,22 +71,22 @@ impl Drop for Watch {
         self.stop.store(true, Ordering::Release);
         let doubles = self.so_far().doubles;
         if std::thread::panicking() && !doubles.is_empty() {
-            note(format!("two copies of what may run once: {doubles:#?}"));
+            record_violation(format!("two copies of what may run once: {doubles:#?}"));
         }
     }
 }
 
-fn watch(state: &Path, stop: &AtomicBool, watched: &Mutex<Watched>) {
-    let (mut marks, mut looks) = (BTreeSet::new(), Looks::default());
-    let mut look: u64 = 0;
+fn watch(state: &Path, stop: &AtomicBool, watched: &Mutex<WatchReport>) {
+    let (mut marks, mut scanner) = (BTreeSet::new(), ProcessScanner::default());
+    let mut scan: u64 = 0;
     while !stop.load(Ordering::Acquire) {
-        if look.is_multiple_of(LOOKS_PER_LISTING) {
+        if scan.is_multiple_of(SCANS_PER_LISTING) {
             marks = guard_marks(state);
         }
-        look += 1;
+        scan += 1;
         let mut by_replica: BTreeMap<String, Vec<WorkloadProcess>> = BTreeMap::new();
         let mut seen = 0;
-        for process in looks.workloads(|mark| marks.contains(mark)) {
+        for process in scanner.workloads(|mark| marks.contains(mark)) {
             if is_fenced(&process.replica) {
                 seen += 1;
                 by_replica.entry(process.replica.clone()).or_default().push(process);
@@ -95,7 +95,7 @@ fn watch(state: &Path, stop: &AtomicBool, watched: &Mutex<Watched>) {
         let doubles: Vec<String> = by_replica.values().filter_map(|processes| double(processes)).collect();
         {
             let mut watched = watched.lock().unwrap_or_else(PoisonError::into_inner);
-            watched.looks = look;
+            watched.scans = scan;
             watched.seen += seen;
             watched.doubles.extend(doubles);
         }
@@ -149,7 +149,7 @@ mod tests {
             return assert!(said.contains("ok. 1 passed"), "{said}");
         }
         let is_broken_after = |doubles: BTreeSet<String>| {
-            let watched = Arc::new(Mutex::new(Watched { doubles, ..Watched::default() }));
+            let watched = Arc::new(Mutex::new(WatchReport { doubles, ..WatchReport::default() }));
             let story = || {
                 let _watch = Watch { stop: Arc::default(), watched, thread: None };
                 panic!("waited in vain");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::api::{AppView, EventView};
-use codeco_tests::{Books, Fleet, Lease, Shape, app};
+use codeco_tests::{Fleet, FleetJournals, FleetShape, Lease, app};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[story!(
@@ -34,12 +34,12 @@ fn running(fleet: &Fleet) -> Result<BTreeMap<String, (String, String)>, String> 
 
 /// Process id of each replica; a hub knows all of them.
 fn pids(fleet: &Fleet) -> BTreeMap<String, u32> {
-    let look = |fleet: &Fleet| {
+    let poll = |fleet: &Fleet| {
         let replicas = fleet.replicas().map_err(|e| e.to_string())?;
         let known = replicas.iter().filter(|row| row.pid.is_some()).count();
         if known == replicas.len() { Ok(replicas) } else { Err(format!("{known} known: {replicas:?}")) }
     };
-    let replicas = fleet.until("all processes are known", look).unwrap().into_iter();
+    let replicas = fleet.until("all processes are known", poll).unwrap().into_iter();
     replicas.filter_map(|r| Some((format!("{}/{}-{}", r.app, r.service, r.index), r.pid?))).collect()
 }
 
@@ -72,20 +72,20 @@ fn apps(fleet: &Fleet) -> BTreeMap<String, AppView> {
 
 fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_home_when_the_old_one_returns()
 {
-    let mut fleet = Fleet::start(Shape { clusters: 2, nodes: 2, lease: Lease::Ends }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Short }).unwrap();
     let alpha = fleet.write_manifest("alpha", &adoptable("alpha", 2, 2)).unwrap();
     let beta = fleet.write_manifest("beta", &with_adoption(&app("beta", 1, 1))).unwrap();
     for file in [&alpha, &beta] {
-        let said = fleet.codeco(&["apply", "-f", file]).unwrap();
-        assert!(said.contains("created"), "{said}");
+        let printed = fleet.codeco(&["apply", "-f", file]).unwrap();
+        assert!(printed.contains("created"), "{printed}");
     }
     let before = until_running(&fleet, 4);
     let processes = pids(&fleet);
     // State that only the hub has is lost with it, so wait until the keepers' backups have every mandate.
     fleet
         .until("two members keep copies with all mandates", |fleet| {
-            let home = Books::read(fleet.state()).map_err(|e| e.to_string())?.home;
-            let known = home.copied.values().filter(|count| **count >= 2).count();
+            let home = FleetJournals::read(fleet.state()).map_err(|e| e.to_string())?.home;
+            let known = home.backups.values().filter(|count| **count >= 2).count();
             if known == home.replicas.len() { Ok(()) } else { Err(format!("{home:#?}")) }
         })
         .unwrap();
@@ -99,8 +99,8 @@ fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_ho
     });
     let heir = heir.unwrap_or_else(|| panic!("{adopted:?} at none of the agents"));
     let more = fleet.write_manifest("more", &adoptable("alpha", 2, 4)).unwrap();
-    let said = fleet.codeco_at(heir, &["apply", "-f", &more]).unwrap();
-    assert!(said.contains("configured"), "{said}");
+    let printed = fleet.codeco_at(heir, &["apply", "-f", &more]).unwrap();
+    assert!(printed.contains("configured"), "{printed}");
     let grown = until_running(&fleet, 6);
     for (replica, found) in &before {
         assert_eq!(grown.get(replica), Some(found), "{replica} was touched by the adoption");

@@ -12,9 +12,9 @@ use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 use codeco_protocol::messages::{ControlBatch, ControlMessage};
 use codeco_protocol::wire;
 use codeco_session::{Binding, Limits, Sessions};
-use codeco_tests::PATIENCE;
+use codeco_tests::WAIT_TIMEOUT;
 use codeco_transport::identity::{
-    ALPN_JOIN, CERTIFICATE_LIFE, Ca, Credentials, CredentialsSlot, Expected, JoinReply, JoinRequest,
+    ALPN_JOIN, CERTIFICATE_LIFE, Ca, Credentials, CredentialsSlot, ExpectedPeer, JoinReply, JoinRequest,
     JoinToken, MemberKey, SpiffeId, TrustClock, TrustDomain, Validity, join_client_config,
 };
 use codeco_transport::{PeerConnection, StreamKind, Transport, TransportConfig};
@@ -56,7 +56,7 @@ pub(crate) async fn listen(address: SocketAddr, credentials: &Credentials) -> Tr
 
 /// A client that trusts any member of the fleet of `ca`, and presents `shown` as its certificate.
 fn client(ca: &Ca, alpn: &[u8], shown: Option<&Credentials>) -> (quinn::Endpoint, quinn::ClientConfig) {
-    let mut tls = join_client_config(ca.key_hash(), TrustClock::system(), Expected::Any).unwrap();
+    let mut tls = join_client_config(ca.key_hash(), TrustClock::system(), ExpectedPeer::Any).unwrap();
     tls.alpn_protocols = vec![alpn.to_vec()];
     if let Some(shown) = shown {
         tls.client_auth_cert_resolver = CredentialsSlot::new(shown.clone());
@@ -74,13 +74,13 @@ pub(crate) async fn knock(ca: &Ca, to: SocketAddr, alpn: &[u8], shown: Option<&C
             Err(error) => error,
         }
     };
-    timeout(PATIENCE, end).await.expect("the stranger is shown the door").to_string()
+    timeout(WAIT_TIMEOUT, end).await.expect("the stranger is shown the door").to_string()
 }
 
 /// Opens a connection with valid member credentials.
 pub(crate) async fn connected(as_whom: &Credentials, to: SocketAddr) -> (Transport, PeerConnection) {
     let transport = Transport::bind(TransportConfig::new(loopback()), as_whom).unwrap();
-    let connection = transport.connect(to, Expected::Any).await.unwrap();
+    let connection = transport.connect(to, ExpectedPeer::Any).await.unwrap();
     (transport, connection)
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn oversized(as_whom: &Credentials, to: SocketAddr, kind: Strea
     // The peer may refuse before the whole header is sent.
     let _ = send.write_all(&header).await;
     let mut buffer = [0; 16];
-    let answer = timeout(PATIENCE, receive.read(&mut buffer)).await.expect("the peer ends the stream");
+    let answer = timeout(WAIT_TIMEOUT, receive.read(&mut buffer)).await.expect("the peer ends the stream");
     assert!(!matches!(answer, Ok(Some(_))), "an answer to an oversized message");
 }
 
@@ -104,22 +104,22 @@ pub(crate) async fn gossip(as_whom: &Credentials, to: SocketAddr, messages: &[Go
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
     for message in messages {
         // The peer may have closed the stream.
-        if codeco_transport::write_frame(&mut send, message, PATIENCE).await.is_err() {
+        if codeco_transport::write_frame(&mut send, message, WAIT_TIMEOUT).await.is_err() {
             return;
         }
     }
     let _ = send.finish();
     // Wait until the data is acknowledged or the connection is refused.
-    let _ = timeout(PATIENCE, send.stopped()).await.expect("the peer reads what it is told");
+    let _ = timeout(WAIT_TIMEOUT, send.stopped()).await.expect("the peer reads what it is told");
     connection.close(codeco_transport::CloseReason::Unneeded);
 }
 
 /// Obtains from `to` the relayed facts of another member of its cluster, from version zero and with the
 /// owner's signatures.
-pub(crate) async fn overhear(as_whom: &Credentials, to: SocketAddr) -> SealedDelta {
+pub(crate) async fn fetch_relayed_facts(as_whom: &Credentials, to: SocketAddr) -> SealedDelta {
     let (_transport, connection) = connected(as_whom, to).await;
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
-    codeco_transport::write_frame(&mut send, &GossipMessage::Offer(Vec::new()), PATIENCE).await.unwrap();
+    codeco_transport::write_frame(&mut send, &GossipMessage::Offer(Vec::new()), WAIT_TIMEOUT).await.unwrap();
     let heard = async {
         loop {
             let (kind, _send, mut receive) = connection.accept_bi().await.unwrap();
@@ -127,19 +127,20 @@ pub(crate) async fn overhear(as_whom: &Credentials, to: SocketAddr) -> SealedDel
                 continue;
             }
             loop {
-                match codeco_transport::read_frame::<GossipMessage>(&mut receive, PATIENCE).await.unwrap() {
+                match codeco_transport::read_frame::<GossipMessage>(&mut receive, WAIT_TIMEOUT).await.unwrap()
+                {
                     GossipMessage::Sealed(sealed) if sealed.owner != *connection.identity() => return sealed,
                     GossipMessage::Offer(marks) => {
                         let nothing = marks.into_iter().map(|(owner, _)| (owner, Default::default()));
                         let ask = GossipMessage::Have(nothing.collect());
-                        codeco_transport::write_frame(&mut send, &ask, PATIENCE).await.unwrap();
+                        codeco_transport::write_frame(&mut send, &ask, WAIT_TIMEOUT).await.unwrap();
                     }
                     _ => {}
                 }
             }
         }
     };
-    let sealed = timeout(PATIENCE, heard).await.expect("facts are passed on within a cluster");
+    let sealed = timeout(WAIT_TIMEOUT, heard).await.expect("facts are passed on within a cluster");
     connection.close(codeco_transport::CloseReason::Unneeded);
     sealed
 }
@@ -148,7 +149,7 @@ pub(crate) async fn overhear(as_whom: &Credentials, to: SocketAddr) -> SealedDel
 pub(crate) async fn flood_of_probes(as_whom: &Credentials, to: SocketAddr, count: u32) {
     let (_transport, connection) = connected(as_whom, to).await;
     for sequence in 0..count {
-        let probe = wire::encode(&Probe::Ping { sequence, heard_you: true, view: 0 }).unwrap();
+        let probe = wire::encode(&Probe::Ping { sequence, reverse_path_ok: true, view: 0 }).unwrap();
         if connection.send_datagram_wait(probe.into()).await.is_err() {
             return;
         }
@@ -159,7 +160,11 @@ pub(crate) async fn flood_of_probes(as_whom: &Credentials, to: SocketAddr, count
 
 /// Sends control messages over a new actor session, as a real member does. Returns the number of messages in
 /// the reply.
-pub(crate) async fn order(as_whom: &Credentials, to: SocketAddr, messages: Vec<ControlMessage>) -> usize {
+pub(crate) async fn send_control(
+    as_whom: &Credentials,
+    to: SocketAddr,
+    messages: Vec<ControlMessage>,
+) -> usize {
     let (_transport, connection) = connected(as_whom, to).await;
     let (send, receive) = connection.open_bi(StreamKind::ActorSession).await.unwrap();
     let handler =
@@ -168,18 +173,23 @@ pub(crate) async fn order(as_whom: &Credentials, to: SocketAddr, messages: Vec<C
     let peer = connection.identity().clone();
     let binding = Binding(connection.binding());
     sessions.attach(peer.clone(), binding, send, receive, false).await.unwrap();
-    let letter = wire::encode(&ControlBatch { messages }).unwrap();
-    let answer = sessions.call(&peer, &letter, Duration::from_secs(10)).await.unwrap();
+    let batch = wire::encode(&ControlBatch { messages }).unwrap();
+    let answer = sessions.call(&peer, &batch, Duration::from_secs(10)).await.unwrap();
     sessions.stop().await;
     wire::decode::<ControlBatch>(&answer).unwrap().messages.len()
 }
 
 /// Requests to join with `token` and a signing request that asks for the given name. Returns the identity in
 /// the issued certificate, or the reason for the refusal.
-pub(crate) async fn join(ca: &Ca, to: SocketAddr, token: &JoinToken, wish: &str) -> Result<Identity, String> {
+pub(crate) async fn join(
+    ca: &Ca,
+    to: SocketAddr,
+    token: &JoinToken,
+    requested_name: &str,
+) -> Result<Identity, String> {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let mut wishes = rcgen::CertificateParams::default();
-    wishes.subject_alt_names = vec![rcgen::SanType::URI(wish.try_into().unwrap())];
+    wishes.subject_alt_names = vec![rcgen::SanType::URI(requested_name.try_into().unwrap())];
     let request = wishes.serialize_request(&key).unwrap();
     let (endpoint, config) = client(ca, ALPN_JOIN, None);
     let connection = endpoint.connect_with(config, to, "codeco").unwrap().await.unwrap();
@@ -187,8 +197,8 @@ pub(crate) async fn join(ca: &Ca, to: SocketAddr, token: &JoinToken, wish: &str)
     send.write_all(&[StreamKind::Join.byte()]).await.unwrap();
     let (id, secret) = (token.id, token.secret.clone());
     let request = JoinRequest { token: id, secret, signing_request: request.der().to_vec() };
-    codeco_transport::write_frame(&mut send, &request, PATIENCE).await.unwrap();
-    match codeco_transport::read_frame::<JoinReply>(&mut receive, PATIENCE).await.unwrap() {
+    codeco_transport::write_frame(&mut send, &request, WAIT_TIMEOUT).await.unwrap();
+    match codeco_transport::read_frame::<JoinReply>(&mut receive, WAIT_TIMEOUT).await.unwrap() {
         JoinReply::Granted(grant) | JoinReply::Founder(grant) => {
             let id = SpiffeId::of_certificate(&grant.certificate).unwrap();
             Ok(id.within(ca.trust_domain()).unwrap())
@@ -205,12 +215,12 @@ pub(crate) fn ask_api(
     token: Option<&str>,
     body: &str,
 ) -> (u16, String) {
-    let mut tls = join_client_config(ca.key_hash(), TrustClock::system(), Expected::Hub).unwrap();
+    let mut tls = join_client_config(ca.key_hash(), TrustClock::system(), ExpectedPeer::Hub).unwrap();
     tls.alpn_protocols = vec![b"http/1.1".to_vec()];
     let name = rustls::pki_types::ServerName::try_from("hub").unwrap();
     let connection = rustls::ClientConnection::new(Arc::new(tls), name).unwrap();
     let socket = TcpStream::connect(api).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, socket);
     let token = token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
     let length = body.len();

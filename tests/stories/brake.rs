@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{ClusterView, Condition, EventView};
-use codeco_tests::{FENCED, Fleet, Lease, Shape, Watch, app, never};
+use codeco_tests::{FENCED, Fleet, FleetShape, Lease, Watch, app, never};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[story!(
@@ -19,12 +19,12 @@ fn cluster(fleet: &Fleet) -> Result<ClusterView, String> {
 }
 
 fn braked(fleet: &Fleet, wanted: bool) -> Option<Condition> {
-    let look = |fleet: &Fleet| {
+    let poll = |fleet: &Fleet| {
         let cluster = cluster(fleet)?;
         let found = cluster.conditions.iter().find(|condition| condition.kind == "Braked").cloned();
         if found.is_some() == wanted { Ok(found) } else { Err(format!("{cluster:?}")) }
     };
-    fleet.until(if wanted { "the brake" } else { "the end of the brake" }, look).unwrap()
+    fleet.until(if wanted { "the brake" } else { "the end of the brake" }, poll).unwrap()
 }
 
 fn events(fleet: &Fleet, reason: &str) -> Vec<EventView> {
@@ -59,7 +59,7 @@ fn victims(fleet: &Fleet) -> Vec<(usize, String)> {
 
 fn cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an_operator_says_so() {
     // The brake lasts a little longer than a lease; four agents must restart within that time.
-    let mut fleet = Fleet::start(Shape { clusters: 1, nodes: NODES, lease: Lease::Ends }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: NODES, lease: Lease::Short }).unwrap();
     let victims = victims(&fleet);
     let file = fleet.write_manifest("alpha", &app("alpha", 3, 7)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
@@ -85,8 +85,8 @@ fn cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an
     assert!(described.contains("Braked=True") && described.contains("BrakeEngaged"), "{described}");
     let why = fleet
         .until("explain tells of the brake", |fleet| {
-            let told = fleet.codeco(&["explain", "app/alpha"]).map_err(|e| e.to_string())?;
-            if told.contains("the brake is engaged") { Ok(told) } else { Err(told) }
+            let explanation = fleet.codeco(&["explain", "app/alpha"]).map_err(|e| e.to_string())?;
+            if explanation.contains("the brake is engaged") { Ok(explanation) } else { Err(explanation) }
         })
         .unwrap();
     assert!(why.contains(&format!("codeco brake release {name}")), "{why}");
@@ -115,8 +115,8 @@ fn cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an
         .agents()
         .iter()
         .position(|agent| agent.name != lead && victims.iter().all(|(_, name)| *name != agent.name));
-    let said = fleet.codeco_at(other.unwrap(), &["brake", "release", &name]).unwrap();
-    assert!(said.contains("brake released"), "{said}");
+    let printed = fleet.codeco_at(other.unwrap(), &["brake", "release", &name]).unwrap();
+    assert!(printed.contains("brake released"), "{printed}");
     braked(&fleet, false);
     fleet
         .until("all replicas are ready on the nodes that are left", |fleet| {

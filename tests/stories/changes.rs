@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use codeco_tests::history::{app, extremes, history};
-use codeco_tests::{Fleet, Lease, Shape, Story, Watch, mentioning, never, story};
+use codeco_tests::{Fleet, FleetShape, Lease, Story, Watch, mentioning, never, story};
 
 pub(crate) const STORIES: &[Story] =
     &[story!(changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothing, 4)];
@@ -13,36 +13,39 @@ pub(crate) const STORIES: &[Story] =
 const CHANGES: u32 = 117;
 
 /// Builds a version of the manifest. A bad version only records that it was tried, and then fails.
-fn manifest(told: &Path, version: u32, is_bad: bool) -> String {
-    let fails = format!("echo {version} > {}.bad; exit 1; tell() {{", told.display());
-    let text = app(told, version).replace("tell() {", if is_bad { &fails } else { "tell() {" });
+fn manifest(history_file: &Path, version: u32, is_bad: bool) -> String {
+    let fails = format!("echo {version} > {}.bad; exit 1; tell() {{", history_file.display());
+    let text = app(history_file, version).replace("tell() {", if is_bad { &fails } else { "tell() {" });
     // A copy may be stopped before it has logged its start.
     text.replace("trap 'ends;", "trap '[ -z \"$begun\" ] || ends;")
         .replace("\"$1\" begins", "\"$1\" begins; begun=yes")
 }
 
 fn changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothing() {
-    let mut fleet = Fleet::start(Shape { clusters: 1, nodes: 3, lease: Lease::Steady }).unwrap();
-    let (watch, told) = (Watch::start(fleet.state()), fleet.state().join("history"));
+    let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Long }).unwrap();
+    let (watch, history_file) = (Watch::start(fleet.state()), fleet.state().join("history"));
     let apply = |fleet: &Fleet, version, is_bad, further: &[&str]| {
-        let file = fleet.write_manifest("next", &manifest(&told, version, is_bad)).unwrap();
+        let file = fleet.write_manifest("next", &manifest(&history_file, version, is_bad)).unwrap();
         let arguments = [&["apply", "-f", &file], further].concat();
         fleet
             .until("the change is taken", |fleet| fleet.codeco(&arguments).map_err(|error| error.to_string()))
             .unwrap();
     };
     apply(&fleet, 0, false, &["--wait"]);
-    let mut lot = fastrand::Rng::with_seed(117);
+    let mut rng = fastrand::Rng::with_seed(117);
     let (mut bad, mut kills) = (0, 0);
     for version in 1..=CHANGES {
-        let is_bad = version < CHANGES && lot.u8(..4) == 0;
+        let is_bad = version < CHANGES && rng.u8(..4) == 0;
         apply(&fleet, version, is_bad, &[]);
         // Most changes are superseded by the next one after their first copy starts; some get further.
-        let copies = if lot.u8(..4) == 0 { lot.usize(2..=6) } else { 1 };
+        let copies = if rng.u8(..4) == 0 { rng.usize(2..=6) } else { 1 };
         let has_begun = |_: &Fleet| {
-            let tried = fs::read_to_string(told.with_extension("bad")).unwrap_or_default();
-            let begun =
-                history(&told).unwrap().iter().filter(|line| line.begins && line.version == version).count();
+            let tried = fs::read_to_string(history_file.with_extension("bad")).unwrap_or_default();
+            let begun = history(&history_file)
+                .unwrap()
+                .iter()
+                .filter(|line| line.begins && line.version == version)
+                .count();
             if begun >= copies || tried.trim() == version.to_string() {
                 Ok(())
             } else {
@@ -51,20 +54,20 @@ fn changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothi
         };
         fleet.until(&format!("version {version} is started"), has_begun).unwrap();
         bad += u32::from(is_bad);
-        if lot.u8(..9) == 0 {
+        if rng.u8(..9) == 0 {
             kills += 1;
-            kill_and_start(&mut fleet, lot.usize(..4).checked_sub(1));
+            kill_and_start(&mut fleet, rng.usize(..4).checked_sub(1));
         }
     }
     apply(&fleet, CHANGES, false, &["--wait"]);
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
     println!("{CHANGES} changes, {bad} of them bad, {kills} kills");
-    let scripts = || mentioning(&format!(" >> {}", told.display()));
+    let scripts = || mentioning(&format!(" >> {}", history_file.display()));
     let is_last = |(_, script): &(u32, String)| script.contains(&format!("$CODECO_INDEX {CHANGES}\""));
     assert!(scripts().len() >= 6 && scripts().iter().all(is_last), "{:#?}", scripts());
 
     never("two copies of what may run once", &watch.end().doubles);
-    let lines = history(&told).unwrap();
+    let lines = history(&history_file).unwrap();
     let fewest = ["single", "free"].map(|service| extremes(&lines, service).0);
     println!("fewest copies at one time: {fewest:?}");
     never("more copies were away than the budget allows", fewest.iter().filter(|fewest| **fewest < 2));

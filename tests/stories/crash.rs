@@ -6,9 +6,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use codeco_placement::ledger::LedgerRecord;
 use codeco_protocol::api::EventView;
-use codeco_tests::accounts::{audit, continued, resurrected, undecided_ends};
+use codeco_tests::accounts::{audit, lost_records, resurrected, unexplained_closes};
 use codeco_tests::{
-    Books, FENCED, Fleet, Lease, Shape, Trouble, Watch, app, is_alive, mentioning, never, workloads,
+    FENCED, Fleet, FleetJournals, FleetShape, Lease, TestError, Watch, app, is_alive, mentioning, never,
+    workloads,
 };
 use codeco_tests::{Story, story};
 
@@ -29,7 +30,7 @@ fn seed() -> u64 {
 }
 
 /// A fleet whose agents are killed at random.
-struct Rough {
+struct ChaosFleet {
     fleet: Fleet,
     watch: Watch,
     random: fastrand::Rng,
@@ -38,19 +39,21 @@ struct Rough {
     /// Agents that are down, with their restart times.
     down: BTreeMap<usize, Instant>,
     /// The journals as last read.
-    books: Option<Books>,
+    books: Option<FleetJournals>,
 }
 
-impl Rough {
+impl ChaosFleet {
     /// Issues a command and kills an agent before, during or after its execution.
-    fn kill_while_placing(&mut self) -> Result<(), Trouble> {
+    fn kill_while_placing(&mut self) -> Result<(), TestError> {
         let name = *self.random.choice(&APPS).unwrap();
         let order = match self.random.u32(0..6) {
-            0 if self.wanted.contains_key(name) => Some((None, self.fleet.begin(&["delete", "app", name])?)),
+            0 if self.wanted.contains_key(name) => {
+                Some((None, self.fleet.spawn_codeco(&["delete", "app", name])?))
+            }
             1..=4 => {
                 let size = (self.random.u32(1..=4), self.random.u32(1..=3));
                 let file = self.fleet.write_manifest(name, &app(name, size.0, size.1))?;
-                Some((Some(size), self.fleet.begin(&["apply", "-f", &file, "--timeout", "1s"])?))
+                Some((Some(size), self.fleet.spawn_codeco(&["apply", "-f", &file, "--timeout", "1s"])?))
             }
             _ => None,
         };
@@ -71,9 +74,9 @@ impl Rough {
         }
         never("two copies of what may run once", &self.watch.so_far().doubles);
         let (books, found) = audit(self.fleet.state())?;
-        Trouble::unless_empty(found)?;
+        TestError::unless_empty(found)?;
         if let Some(earlier) = &self.books {
-            Trouble::unless_empty(continued(earlier, &books))?;
+            TestError::unless_empty(lost_records(earlier, &books))?;
         }
         self.books = Some(books);
         Ok(())
@@ -82,19 +85,19 @@ impl Rough {
     /// Records a command's result. The hub is never killed, so it accepts every command, except reapplying an
     /// application that is still being deleted.
     fn note(&mut self, name: &'static str, size: Option<(u32, u32)>, output: &Output) {
-        let said = String::from_utf8_lossy(&output.stderr);
+        let printed = String::from_utf8_lossy(&output.stderr);
         match size {
             Some(size) if output.status.success() => self.wanted.insert(name, size),
             None if output.status.success() => self.wanted.remove(name),
             _ => {
-                assert!(said.contains("is being deleted; replicas left"), "{name}: {said}");
+                assert!(printed.contains("is being deleted; replicas left"), "{name}: {printed}");
                 None
             }
         };
     }
 
     /// Restarts the agents that are due. At most half of the agents stay down.
-    fn restart_due(&mut self, all: bool) -> Result<(), Trouble> {
+    fn restart_due(&mut self, all: bool) -> Result<(), TestError> {
         let half = self.fleet.local.agents().len() / 2;
         while let Some((at, due)) = self.down.iter().min_by_key(|(_, due)| **due).map(|(at, due)| (*at, *due))
         {
@@ -108,7 +111,7 @@ impl Rough {
         Ok(())
     }
 
-    fn settle(&mut self) -> Result<(), Trouble> {
+    fn settle(&mut self) -> Result<(), TestError> {
         self.restart_due(true)?;
         for at in 0..self.fleet.local.agents().len() {
             self.fleet.local.wait_agent(at)?;
@@ -116,7 +119,7 @@ impl Rough {
         let wanted = self.wanted.iter().map(|(name, (fenced, free))| ((*name).to_owned(), fenced + free));
         let books = self.fleet.settle(&wanted.collect::<Vec<_>>())?;
         if let Some(earlier) = &self.books {
-            Trouble::unless_empty(continued(earlier, &books))?;
+            TestError::unless_empty(lost_records(earlier, &books))?;
         }
         self.books = Some(books);
         Ok(())
@@ -126,11 +129,11 @@ impl Rough {
 fn agents_killed_fifty_times_while_placing_lose_and_double_no_promise() {
     let seed = seed();
     println!("seed {seed}; another one: CODECO_TEST_SEED=N");
-    let fleet = Fleet::start(Shape { clusters: 2, nodes: 3, lease: Lease::Ends }).unwrap();
+    let fleet = Fleet::start(FleetShape { clusters: 2, nodes: 3, lease: Lease::Short }).unwrap();
     let watch = Watch::start(fleet.state());
     let random = fastrand::Rng::with_seed(seed);
     let mut rough =
-        Rough { fleet, watch, random, wanted: BTreeMap::new(), down: BTreeMap::new(), books: None };
+        ChaosFleet { fleet, watch, random, wanted: BTreeMap::new(), down: BTreeMap::new(), books: None };
     let began = Instant::now();
     for kill in 1..=KILLS {
         rough.kill_while_placing().unwrap();
@@ -147,7 +150,7 @@ fn agents_killed_fifty_times_while_placing_lose_and_double_no_promise() {
         }
     }
     let watched = rough.watch.so_far();
-    println!("{} looks at the process table saw {} fenced processes", watched.looks, watched.seen);
+    println!("{} looks at the process table saw {} fenced processes", watched.scans, watched.seen);
     assert!(watched.seen > 0, "a watch that sees nothing proves nothing");
     never("two copies of what may run once", &watched.doubles);
     let books = rough.books.take().unwrap();
@@ -157,7 +160,7 @@ fn agents_killed_fifty_times_while_placing_lose_and_double_no_promise() {
 }
 
 fn agent_killed_for_good_has_its_work_run_again_elsewhere() {
-    let mut fleet = Fleet::start(Shape { clusters: 1, nodes: 3, lease: Lease::Ends }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }).unwrap();
     let watch = Watch::start(fleet.state());
     let file = fleet.write_manifest("alpha", &app("alpha", 6, 3)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
@@ -204,7 +207,7 @@ fn agent_killed_for_good_has_its_work_run_again_elsewhere() {
 }
 
 fn fleet_stopped_while_an_agent_is_dead_leaves_nothing_behind() {
-    let mut fleet = Fleet::start(Shape { clusters: 1, nodes: 2, lease: Lease::Ends }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 2, lease: Lease::Short }).unwrap();
     let file = fleet.write_manifest("alpha", &app("alpha", 2, 6)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     let books = fleet.settle(&[("alpha".to_owned(), 8)]).unwrap();
@@ -220,7 +223,7 @@ fn fleet_stopped_while_an_agent_is_dead_leaves_nothing_behind() {
 
 /// Tests the checks themselves: they must detect real violations.
 fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
-    let mut fleet = Fleet::start(Shape { clusters: 1, nodes: 1, lease: Lease::Ends }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 1, lease: Lease::Short }).unwrap();
     let file = fleet.write_manifest("alpha", &app("alpha", 1, 1)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     let books = fleet.settle(&[("alpha".to_owned(), 2)]).unwrap();
@@ -245,7 +248,7 @@ fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
         "{found:?}"
     );
     let processes = workloads(|mark| books.node_of(mark).is_some());
-    let found = codeco_tests::accounts::balance(&books, &processes);
+    let found = codeco_tests::accounts::mismatches(&books, &processes);
     assert!(found.iter().any(|line| line.contains("9.9.9.9")), "{found:?}");
     assert!(is_alive(&fenced), "the true one was not touched");
     assert!(doubles.iter().any(|line| line.contains("9.9.9.9")), "{doubles:?}");
@@ -253,17 +256,17 @@ fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
     stray.wait().unwrap();
 
     let processes = workloads(|mark| books.node_of(mark).is_some());
-    let wrong = |change: &dyn Fn(&mut Books)| {
+    let wrong = |change: &dyn Fn(&mut FleetJournals)| {
         let mut forged = books.clone();
         change(&mut forged);
-        let mut found = codeco_tests::accounts::balance(&forged, &processes);
-        found.extend(codeco_tests::accounts::histories(&forged));
-        found.extend(codeco_tests::accounts::unpromised(&processes, &forged, &forged));
-        found.extend(continued(&books, &forged));
+        let mut found = codeco_tests::accounts::mismatches(&forged, &processes);
+        found.extend(codeco_tests::accounts::duplicate_promises(&forged));
+        found.extend(codeco_tests::accounts::unpromised_processes(&processes, &forged, &forged));
+        found.extend(lost_records(&books, &forged));
         found.join("; ")
     };
     assert_eq!(wrong(&|_| ()), "");
-    let ledger = |books: &mut Books, change: &dyn Fn(&mut codeco_tests::LedgerBook)| {
+    let ledger = |books: &mut FleetJournals, change: &dyn Fn(&mut codeco_tests::LedgerJournal)| {
         books.ledgers.values_mut().for_each(change);
     };
     let lost = wrong(&|books| ledger(books, &|book| drop(book.records.pop())));
@@ -274,7 +277,7 @@ fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
         let copy = books.ledgers.values().next().unwrap().clone();
         books
             .ledgers
-            .insert("edge-1-node-2".into(), codeco_tests::LedgerBook { mark: "other".into(), ..copy });
+            .insert("edge-1-node-2".into(), codeco_tests::LedgerJournal { mark: "other".into(), ..copy });
     });
     assert!(doubled.contains("both promised") && doubled.contains("expected by one node"), "{doubled}");
     let unknown = wrong(&|books| books.leads.clear());
@@ -282,12 +285,12 @@ fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
     let unwanted = wrong(&|books| books.home.replicas.clear());
     assert!(unwanted.contains("the home does not want it"), "{unwanted}");
 
-    let ended = |change: &dyn Fn(&mut codeco_tests::LedgerBook)| {
+    let ended = |change: &dyn Fn(&mut codeco_tests::LedgerJournal)| {
         let mut forged = books.clone();
         forged.ledgers.values_mut().for_each(change);
-        undecided_ends(&forged).join("; ")
+        unexplained_closes(&forged).join("; ")
     };
-    let close = |book: &mut codeco_tests::LedgerBook| {
+    let close = |book: &mut codeco_tests::LedgerJournal| {
         let closed = book.records.iter().filter_map(|record| match record {
             LedgerRecord::Committed { replica, token, .. } => {
                 Some(LedgerRecord::Closed { replica: replica.clone(), token: *token })
@@ -310,7 +313,8 @@ fn accounts_with_a_stray_process_or_a_forged_journal_do_not_balance() {
     assert_eq!(decided, "", "what is kept under a newer token was decided anew");
 
     let uid = fenced.replica.split_once('/').unwrap().0;
-    let nothing = Books { ledgers: BTreeMap::new(), leads: BTreeMap::new(), home: Default::default() };
+    let nothing =
+        FleetJournals { ledgers: BTreeMap::new(), leads: BTreeMap::new(), home: Default::default() };
     assert_eq!(resurrected(&books, &nothing, uid), Vec::<String>::new());
     let returned = resurrected(&nothing, &books, uid).join("; ");
     for whose in ["promised", "keeps", "the lead of edge-1 keeps", "the home wants"] {

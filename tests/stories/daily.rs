@@ -21,8 +21,8 @@ static ROOT: Need = Need::of(|| {
     (!rustix::process::geteuid().is_root()).then(|| "mounts and control groups need root".into())
 });
 
-fn shop(word: &str) -> Value {
-    let script = format!("for i in 1 2 3; do echo {word}; sleep 0.3; done; exec sleep 1000");
+fn shop(line: &str) -> Value {
+    let script = format!("for i in 1 2 3; do echo {line}; sleep 0.3; done; exec sleep 1000");
     scripts("shop", &[("web", &script, json!({}))], &json!({}))
 }
 
@@ -56,8 +56,8 @@ fn change_is_shown_by_field_taken_back_and_followed_in_the_log() {
     assert_ne!(stage.replicas_ready(), tokens);
     stage.run(&["rollback", "app/shop", "--to", "1", "--wait"]).ok();
     assert!(stage.run_with(&["apply", "-f", "-"], &shop("one").to_string()).ok().contains("unchanged"));
-    let told = stage.shows(&["explain", "app/shop"], "1 of 1 copies are ready now");
-    assert!(told.lines().count() == 5 && told.contains("web-0"), "{told}");
+    let explanation = stage.shows(&["explain", "app/shop"], "1 of 1 copies are ready now");
+    assert!(explanation.lines().count() == 5 && explanation.contains("web-0"), "{explanation}");
 
     stage.run(&["delete", "app/shop", "--wait"]).ok();
     log.for_each(drop);

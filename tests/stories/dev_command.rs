@@ -8,8 +8,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 use crate::stage::{codeco, until};
-use codeco_tests::{PATIENCE, program};
 use codeco_tests::{Story, story};
+use codeco_tests::{WAIT_TIMEOUT, program};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -50,9 +50,9 @@ impl Dev {
     }
 
     /// Waits for an output line that contains `text`.
-    fn says(&mut self, text: &str) -> String {
+    fn await_line(&mut self, text: &str) -> String {
         loop {
-            match self.lines.recv_timeout(PATIENCE) {
+            match self.lines.recv_timeout(WAIT_TIMEOUT) {
                 Ok(line) => {
                     self.seen.push(line.clone());
                     if line.contains(text) {
@@ -79,7 +79,7 @@ impl Dev {
     }
 
     /// The names and ids that must survive a restart.
-    fn memory(&self) -> BTreeSet<String> {
+    fn identities(&self) -> BTreeSet<String> {
         let nodes = self.items("nodes").into_iter().map(|node| node["id"].to_string());
         let apps = self.items("apps").into_iter().map(|app| format!("{} {}", app["name"], app["uid"]));
         nodes.chain(apps).collect()
@@ -141,10 +141,10 @@ fn nothing_is_left(folder: &Path) {
 fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back_as_it_was() {
     let folder = codeco_tests::folder("dev-").unwrap();
     let mut dev = Dev::start(folder.path());
-    dev.says("fleet ready in ");
-    dev.says("5 of 5 replicas ready in ");
-    dev.says("explain app/media-streaming");
-    let before = dev.memory();
+    dev.await_line("fleet ready in ");
+    dev.await_line("5 of 5 replicas ready in ");
+    dev.await_line("explain app/media-streaming");
+    let before = dev.identities();
     assert_eq!(before.len(), 7, "{before:?}");
     let running = dev.running();
     // Fenced replicas match too, through the path of their checkpoint file, so keep only `codeco` processes.
@@ -159,18 +159,18 @@ fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back
     assert!(in_use.contains("is in use by another `codeco dev`"), "{in_use}");
 
     dev.signal(Signal::INT);
-    dev.says("stopping the fleet; its state stays in ");
+    dev.await_line("stopping the fleet; its state stays in ");
     assert!(dev.child.wait().unwrap().success());
     assert!(!dev.seen.iter().any(|line| line.contains("killed because")), "{:#?}", dev.seen);
     nothing_is_left(folder.path());
     assert_eq!(in_groups(&running), Vec::<String>::new(), "replicas and what they have started");
 
     let mut dev = Dev::start(folder.path());
-    dev.says("fleet ready in ");
-    dev.says("5 of 5 replicas ready in ");
-    dev.says("Ctrl-C stops everything.");
+    dev.await_line("fleet ready in ");
+    dev.await_line("5 of 5 replicas ready in ");
+    dev.await_line("Ctrl-C stops everything.");
     assert!(!dev.seen.iter().any(|line| line.contains("created")), "nothing is new: {:#?}", dev.seen);
-    assert_eq!(dev.memory(), before);
+    assert_eq!(dev.identities(), before);
 
     let running = dev.running();
     // Even if the command is killed, none of its children outlives it.
@@ -186,8 +186,8 @@ fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back
         assert_eq!(stops, 2, "{log} stopped in order both times");
     }
     let mut dev = Dev::start(folder.path());
-    dev.says("5 of 5 replicas ready in ");
-    assert_eq!(dev.memory(), before);
+    dev.await_line("5 of 5 replicas ready in ");
+    assert_eq!(dev.identities(), before);
     dev.signal(Signal::INT);
     assert!(dev.child.wait().unwrap().success());
     nothing_is_left(folder.path());

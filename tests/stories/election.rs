@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use codeco_protocol::api::{ClusterView, EventView};
-use codeco_tests::{Books, FENCED, Fleet, Lease, Shape, Trouble, Watch, app, never, until, workloads};
+use codeco_tests::{
+    FENCED, Fleet, FleetJournals, FleetShape, Lease, TestError, Watch, app, never, until, workloads,
+};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
@@ -16,7 +18,7 @@ pub(crate) const STORIES: &[Story] = &[
 ];
 
 fn fleet(nodes: u32, lease: Lease) -> Fleet {
-    let fleet = Fleet::start(Shape { clusters: 1, nodes, lease }).unwrap();
+    let fleet = Fleet::start(FleetShape { clusters: 1, nodes, lease }).unwrap();
     voters(&fleet, 3, &[]);
     fleet
 }
@@ -34,7 +36,7 @@ fn cluster(fleet: &Fleet) -> Result<ClusterView, String> {
 /// Waits until there are `count` responsive voters, none with an incarnation in `not`. Returns their
 /// incarnations by node.
 fn voters(fleet: &Fleet, count: usize, not: &[&str]) -> BTreeMap<String, String> {
-    let look = |fleet: &Fleet| {
+    let poll = |fleet: &Fleet| {
         let cluster = cluster(fleet)?;
         let Some(electorate) = &cluster.electorate else { return Err(format!("{cluster:?}")) };
         let voters: BTreeMap<String, String> = electorate
@@ -47,7 +49,7 @@ fn voters(fleet: &Fleet, count: usize, not: &[&str]) -> BTreeMap<String, String>
         let old = voters.values().any(|life| not.contains(&life.as_str()));
         if all && !old { Ok(voters) } else { Err(format!("{electorate:?}")) }
     };
-    fleet.until(&format!("{count} voters"), look).unwrap()
+    fleet.until(&format!("{count} voters"), poll).unwrap()
 }
 
 /// Waits for a lead whose term is above `term`; returns its name and term.
@@ -77,7 +79,7 @@ fn pids(fleet: &Fleet) -> BTreeMap<(String, String), u32> {
         .collect()
 }
 
-fn event(fleet: &Fleet, member: &str, reason: &str) -> Result<(), Trouble> {
+fn event(fleet: &Fleet, member: &str, reason: &str) -> Result<(), TestError> {
     fleet.until(&format!("{reason} of {member}"), |fleet| {
         let events: Vec<EventView> = fleet.get("events").map_err(|e| e.to_string())?;
         let there = events.iter().any(|e| e.member.ends_with(member) && e.reason == reason);
@@ -87,7 +89,7 @@ fn event(fleet: &Fleet, member: &str, reason: &str) -> Result<(), Trouble> {
 
 fn lead_killed_another_member_leads_and_what_runs_elsewhere_is_left_alone() {
     // Long leases, because the next lead must renew the other nodes' leases before they expire.
-    let mut fleet = fleet(4, Lease::Steady);
+    let mut fleet = fleet(4, Lease::Long);
     apply(&fleet, "alpha", 3, 3);
     fleet.settle(&[("alpha".to_owned(), 6)]).unwrap();
     let (lead, term) = lead_above(&fleet, 0);
@@ -126,7 +128,7 @@ fn lead_killed_another_member_leads_and_what_runs_elsewhere_is_left_alone() {
 }
 
 fn minority_leads_nobody_and_runs_nothing_that_needs_a_lease_until_it_is_a_majority() {
-    let mut fleet = fleet(3, Lease::Ends);
+    let mut fleet = fleet(3, Lease::Short);
     apply(&fleet, "alpha", 3, 3);
     fleet.settle(&[("alpha".to_owned(), 6)]).unwrap();
     let (lead, _) = lead_above(&fleet, 0);
@@ -143,7 +145,7 @@ fn minority_leads_nobody_and_runs_nothing_that_needs_a_lease_until_it_is_a_major
     event(&fleet, &alone, "LeaseEnded").unwrap();
     assert_eq!(cluster(&fleet).unwrap().term, term, "one of three voters begins no term");
     let fenced = |fleet: &Fleet| {
-        let books = Books::read(fleet.state()).unwrap();
+        let books = FleetJournals::read(fleet.state()).unwrap();
         let on_alone = workloads(|mark| books.node_of(mark).is_some_and(|(node, _)| node.ends_with(&alone)));
         on_alone.into_iter().filter(|process| process.replica.contains(FENCED)).count()
     };
@@ -168,12 +170,12 @@ fn minority_leads_nobody_and_runs_nothing_that_needs_a_lease_until_it_is_a_major
 }
 
 fn cold_boot_without_hub_runs_what_is_autonomous_on_one_node_and_the_rest_with_a_majority() {
-    let mut fleet = fleet(3, Lease::Ends);
+    let mut fleet = fleet(3, Lease::Short);
     let alone =
         app("alpha", 3, 3).replace("partitionPolicy: fence", "partitionPolicy: fence, coldStart: alone");
     fleet.codeco(&["apply", "-f", &fleet.write_manifest("alpha", &alone).unwrap()]).unwrap();
     fleet.settle(&[("alpha".to_owned(), 6)]).unwrap();
-    let books = Books::read(fleet.state()).unwrap();
+    let books = FleetJournals::read(fleet.state()).unwrap();
     let held = |node: &str, fenced: bool| -> BTreeSet<String> {
         let (_, book) = books.ledgers.iter().find(|(name, _)| name.ends_with(node)).unwrap();
         book.held.keys().filter(|replica| replica.contains(FENCED) == fenced).cloned().collect()
@@ -191,7 +193,7 @@ fn cold_boot_without_hub_runs_what_is_autonomous_on_one_node_and_the_rest_with_a
     }
     fleet.kill_guards().unwrap();
     let running = |node: &str| -> BTreeSet<String> {
-        let books = Books::read(fleet.state()).unwrap();
+        let books = FleetJournals::read(fleet.state()).unwrap();
         let on_node = workloads(|mark| books.node_of(mark).is_some_and(|(name, _)| name.ends_with(node)));
         on_node.into_iter().map(|process| process.replica).collect()
     };
@@ -206,7 +208,7 @@ fn cold_boot_without_hub_runs_what_is_autonomous_on_one_node_and_the_rest_with_a
     fleet.local.start_agent(at).unwrap();
     let wanted = held(&first, false);
     let found = until("what is autonomous runs again, from the journal alone", || {
-        let books = Books::read(fleet.state()).map_err(|e| e.to_string())?;
+        let books = FleetJournals::read(fleet.state()).map_err(|e| e.to_string())?;
         let on_node = workloads(|mark| books.node_of(mark).is_some_and(|(name, _)| name.ends_with(&first)));
         let found: BTreeSet<String> = on_node.into_iter().map(|process| process.replica).collect();
         if wanted.is_subset(&found) { Ok(found) } else { Err(format!("{found:?} of {wanted:?}")) }
@@ -217,7 +219,7 @@ fn cold_boot_without_hub_runs_what_is_autonomous_on_one_node_and_the_rest_with_a
     fleet.local.start_agent(other).unwrap();
     until("with a majority what needs a lease runs too", || {
         for node in [&first, &second] {
-            let books = Books::read(fleet.state()).map_err(|e| e.to_string())?;
+            let books = FleetJournals::read(fleet.state()).map_err(|e| e.to_string())?;
             let on_node =
                 workloads(|mark| books.node_of(mark).is_some_and(|(name, _)| name.ends_with(node.as_str())));
             let found: BTreeSet<String> = on_node.into_iter().map(|process| process.replica).collect();
@@ -240,7 +242,7 @@ fn cold_boot_without_hub_runs_what_is_autonomous_on_one_node_and_the_rest_with_a
 }
 
 fn lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time() {
-    let mut fleet = fleet(3, Lease::Ends);
+    let mut fleet = fleet(3, Lease::Short);
     apply(&fleet, "alpha", 2, 2);
     fleet.settle(&[("alpha".to_owned(), 4)]).unwrap();
     let lives = voters(&fleet, 3, &[]);
@@ -274,7 +276,7 @@ fn lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time() {
 }
 
 fn majority_lost_for_good_an_operator_has_one_voter_go_on_alone() {
-    let mut fleet = fleet(3, Lease::Ends);
+    let mut fleet = fleet(3, Lease::Short);
     apply(&fleet, "alpha", 1, 1);
     fleet.settle(&[("alpha".to_owned(), 2)]).unwrap();
     let (lead, _) = lead_above(&fleet, 0);

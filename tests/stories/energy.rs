@@ -1,6 +1,6 @@
 //! Energy measured by nodes: its effect on placement, and its accounting.
 use codeco_console::local;
-use codeco_tests::{Fleet, Lease, PlayedKepler, Shape};
+use codeco_tests::{FakeKepler, Fleet, FleetShape, Lease};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
@@ -64,17 +64,17 @@ fn await_plan(fleet: &Fleet, file: &str, node: &str) {
 }
 
 fn greenness_follows_measured_energy_where_latency_stays_beside_its_partner() {
-    let shape = Shape { clusters: 1, nodes: 2, lease: Lease::Ends };
+    let shape = FleetShape { clusters: 1, nodes: 2, lease: Lease::Short };
     let mut fleet = Fleet::start(shape).unwrap();
     let wanted = [("green", "Greenness", "node-2"), ("fast", "Latency", "node-1")];
     let [green, fast] =
         wanted.map(|(name, profile, _)| fleet.write_manifest(name, &manifest(name, profile)).unwrap());
     // The first node is more efficient by its declared power, but far less efficient by measured power.
     await_plan(&fleet, &green, "node-1");
-    let keplers = [PlayedKepler::drawing(400.0).unwrap(), PlayedKepler::drawing(4.0).unwrap()];
+    let keplers = [FakeKepler::drawing(400.0).unwrap(), FakeKepler::drawing(4.0).unwrap()];
     for (at, kepler) in keplers.iter().enumerate() {
         fleet.local.kill(Some(at));
-        fleet.local.tell_agent(at, ["--kepler", &*kepler.url(), "--energy-ms", "200"]);
+        fleet.local.add_agent_args(at, ["--kepler", &*kepler.url(), "--energy-ms", "200"]);
         fleet.local.start_agent(at).unwrap();
     }
     (0..2).for_each(|at| fleet.local.wait_agent(at).unwrap());
@@ -91,12 +91,12 @@ fn greenness_follows_measured_energy_where_latency_stays_beside_its_partner() {
     }
 
     // The applications' energy use is reported, together with its source.
-    let told = fleet.until("the energy of both to be known", |fleet| {
+    let energy_known = fleet.until("the energy of both to be known", |fleet| {
         let apps = fleet.apps().map_err(|e| e.to_string())?;
         let known = apps.iter().all(|app| !app.energy.used.is_empty() && app.energy.unknown_on.is_empty());
         if known { Ok(()) } else { Err(format!("{apps:#?}")) }
     });
-    told.unwrap();
+    energy_known.unwrap();
     let described = fleet.codeco(&["describe", "app/fast"]).unwrap();
     assert!(
         described.lines().any(|line| line.starts_with("Energy:") && line.contains(" rapl")),

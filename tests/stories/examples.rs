@@ -5,13 +5,13 @@ use std::fs;
 use std::path::Path;
 
 use codeco_protocol::api::{AppView, DecisionLevel, DecisionView, NodeView, PlannedAction, ReplicaView};
-use codeco_tests::{Fleet, Lease, Shape, Trouble};
+use codeco_tests::{Fleet, FleetShape, Lease, TestError};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
     &[story!(examples_all_six_run_at_once_on_three_clusters_and_meet_their_kpis, 10)];
 
-const SHAPE: Shape = Shape { clusters: 3, nodes: 3, lease: Lease::Ends };
+const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Short };
 const EXAMPLES: [(&str, &str, u32); 6] = [
     ("agv-control", "agv-control.yaml", 2),
     ("decentralised-grids", "decentralised-grids.yaml", 14),
@@ -27,14 +27,14 @@ fn example(file: &str) -> String {
 }
 
 /// The fleet's replicas, nodes and decisions at one time.
-struct Seen {
+struct FleetSnapshot {
     replicas: Vec<ReplicaView>,
     nodes: BTreeMap<(String, String), NodeView>,
     decisions: Vec<DecisionView>,
 }
 
-impl Seen {
-    fn of(fleet: &Fleet) -> Result<Self, Trouble> {
+impl FleetSnapshot {
+    fn of(fleet: &Fleet) -> Result<Self, TestError> {
         let nodes = fleet.nodes()?.into_iter();
         Ok(Self {
             replicas: fleet.replicas()?,
@@ -45,19 +45,19 @@ impl Seen {
 
     /// Takes a snapshot once no copy is being replaced.
     fn at_rest(fleet: &Fleet) -> Self {
-        let look = |fleet: &Fleet| {
+        let poll = |fleet: &Fleet| {
             let seen = Self::of(fleet).map_err(|e| e.to_string())?;
             let busy: Vec<&ReplicaView> = seen.replicas.iter().filter(|r| !r.ready).collect();
             // The list of decisions omits members that do not answer at once.
             let decided =
                 |r: &&ReplicaView| seen.decisions.iter().any(|d| d.token.is_some() && d.token == r.token);
-            let untold: Vec<&ReplicaView> = seen.replicas.iter().filter(|r| !decided(r)).collect();
-            if busy.is_empty() && untold.is_empty() {
+            let without_decision: Vec<&ReplicaView> = seen.replicas.iter().filter(|r| !decided(r)).collect();
+            if busy.is_empty() && without_decision.is_empty() {
                 return Ok(seen);
             }
-            Err(format!("not ready: {busy:#?}, without decision: {untold:#?}"))
+            Err(format!("not ready: {busy:#?}, without decision: {without_decision:#?}"))
         };
-        fleet.until("every copy is ready, and its decision known", look).unwrap()
+        fleet.until("every copy is ready, and its decision known", poll).unwrap()
     }
 
     fn copies<'a>(&'a self, app: &'a str, service: &'a str) -> impl Iterator<Item = &'a ReplicaView> {
@@ -113,18 +113,18 @@ fn examples_all_six_run_at_once_on_three_clusters_and_meet_their_kpis() {
     }
     let wanted = EXAMPLES.map(|(app, _, replicas)| (app.to_owned(), replicas));
     fleet.settle(&wanted).unwrap();
-    let seen = Seen::at_rest(&fleet);
+    let seen = FleetSnapshot::at_rest(&fleet);
     cameras_are_watched_in_their_region(&seen);
     grid_draws_little_and_stays_in_its_region(&seen);
     media_stay_within_their_delay(&seen);
     controller_is_one_and_near(&seen).unwrap();
     twin_is_near(&seen).unwrap();
-    intents_are_told(&fleet);
+    intents_are_shown(&fleet);
     twin_follows(&fleet);
     buildings_run_on_without_a_hub(&mut fleet, &seen);
 }
 
-fn cameras_are_watched_in_their_region(seen: &Seen) {
+fn cameras_are_watched_in_their_region(seen: &FleetSnapshot) {
     let places = seen.places("infrastructure-monitoring", "inference");
     assert_eq!(places.iter().collect::<BTreeSet<_>>().len(), 3, "each on its own node: {places:?}");
     for place in &places {
@@ -136,7 +136,7 @@ fn cameras_are_watched_in_their_region(seen: &Seen) {
 
 /// Nodes of `codeco dev` have four cores. At full load they draw 120, 160 and 200 W at the edge, and 400 W in
 /// the cloud.
-fn grid_draws_little_and_stays_in_its_region(seen: &Seen) {
+fn grid_draws_little_and_stays_in_its_region(seen: &FleetSnapshot) {
     let watts = |(cluster, node): &(String, String)| match (cluster.as_str(), node.as_str()) {
         ("edge-3", _) => 400.0,
         (_, "node-1") => 120.0,
@@ -156,7 +156,7 @@ fn grid_draws_little_and_stays_in_its_region(seen: &Seen) {
     assert_ne!(balancers[0].0, balancers[1].0, "one in each of two clusters");
 }
 
-fn media_stay_within_their_delay(seen: &Seen) {
+fn media_stay_within_their_delay(seen: &FleetSnapshot) {
     assert_eq!(seen.places("media-streaming", "edge-cache").len(), 2);
     // Each copy has an ASSURED channel to each earlier copy of the other service: at most five partners, each
     // within its limit.
@@ -174,7 +174,7 @@ fn media_stay_within_their_delay(seen: &Seen) {
     );
 }
 
-fn controller_is_one_and_near(seen: &Seen) -> Result<(), String> {
+fn controller_is_one_and_near(seen: &FleetSnapshot) -> Result<(), String> {
     let (vehicles, controller) =
         (seen.places("agv-control", "vehicles"), seen.places("agv-control", "controller"));
     assert_eq!((vehicles.len(), controller.len()), (1, 1));
@@ -185,7 +185,7 @@ fn controller_is_one_and_near(seen: &Seen) -> Result<(), String> {
     if delay <= 2.0 { Ok(()) } else { Err(format!("{delay} limits")) }
 }
 
-fn twin_is_near(seen: &Seen) -> Result<(), String> {
+fn twin_is_near(seen: &FleetSnapshot) -> Result<(), String> {
     let gateway = seen.ready_places("vehicular-digital-twin", "gateway")?;
     let twin = seen.ready_places("vehicular-digital-twin", "twin")?;
     if gateway.len() != 1 || twin.len() != 1 || gateway[0].0 != twin[0].0 {
@@ -195,7 +195,7 @@ fn twin_is_near(seen: &Seen) -> Result<(), String> {
     if delay <= 1.0 { Ok(()) } else { Err(format!("{delay} limits")) }
 }
 
-fn intents_are_told(fleet: &Fleet) {
+fn intents_are_shown(fleet: &Fleet) {
     let text = fleet.codeco(&["explain", "app/decentralised-grids", "-o", "wide"]).unwrap();
     for told in
         ["complianceClass High: only nodes that declare", "appEnergyLimit 5 %", "residency: only in eu-edge"]
@@ -225,7 +225,7 @@ fn twin_follows(fleet: &Fleet) {
                 if app.generation != app.observed_generation || app.replicas_ready != 2 {
                     return Err(format!("{:#?}", app.conditions));
                 }
-                let seen = Seen::of(fleet).map_err(|e| e.to_string())?;
+                let seen = FleetSnapshot::of(fleet).map_err(|e| e.to_string())?;
                 let gateway = seen.ready_places("vehicular-digital-twin", "gateway")?;
                 if gateway != [wanted.clone()] {
                     return Err(format!("gateway on {gateway:?}"));
@@ -255,7 +255,7 @@ fn step(folder: &Path, index: usize) -> u64 {
     best
 }
 
-fn buildings_run_on_without_a_hub(fleet: &mut Fleet, seen: &Seen) {
+fn buildings_run_on_without_a_hub(fleet: &mut Fleet, seen: &FleetSnapshot) {
     let buildings = seen.places("smart-buildings", "automation");
     let clusters: BTreeSet<_> = buildings.iter().map(|(cluster, _)| cluster.clone()).collect();
     assert_eq!(clusters, BTreeSet::from(["edge-1".to_owned(), "edge-2".to_owned()]));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Child;
 
 use codeco_protocol::api::ClusterView;
-use codeco_tests::{FENCED, Fleet, Lease, Shape, Watch, never};
+use codeco_tests::{FENCED, Fleet, FleetShape, Lease, Watch, never};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
@@ -43,12 +43,12 @@ spec:
     )
 }
 
-struct Scene {
+struct CounterFleet {
     fleet: Fleet,
     diary: PathBuf,
 }
 
-impl Scene {
+impl CounterFleet {
     fn lines(&self, kind: &str) -> Vec<Vec<String>> {
         let text = fs::read_to_string(&self.diary).unwrap_or_default();
         let words = text.lines().map(|line| line.split(' ').map(ToOwned::to_owned).collect::<Vec<_>>());
@@ -67,7 +67,7 @@ impl Scene {
     }
 
     /// Waits until the copy is reported ready; a copy that is not ready would not be stopped.
-    fn serves(&self) {
+    fn await_ready(&self) {
         let wanted = [("counter".to_owned(), 1)];
         self.fleet.settle(&wanted).unwrap();
     }
@@ -88,7 +88,7 @@ impl Scene {
 
     /// Drains a node, and waits until its copy, number `number`, begins to stop.
     fn drain(&self, node: &str, number: usize) -> Child {
-        let draining = self.fleet.begin(&["drain", &format!("edge-1/{node}")]).unwrap();
+        let draining = self.fleet.spawn_codeco(&["drain", &format!("edge-1/{node}")]).unwrap();
         let ending = self.fleet.until("the copy is asked to end", |_| {
             if self.lines("ending").len() == number { Ok(()) } else { Err("it is not".into()) }
         });
@@ -105,7 +105,7 @@ impl Scene {
         self.fleet.local.wait_agent(at).unwrap();
     }
 
-    fn open(&self, node: &str, mut draining: Child) {
+    fn uncordon(&self, node: &str, mut draining: Child) {
         draining.wait().unwrap();
         self.fleet.codeco(&["uncordon", &format!("edge-1/{node}")]).unwrap();
     }
@@ -113,14 +113,14 @@ impl Scene {
 
 fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_meanwhile() {
     // The lease outlasts an agent's restart, so that a restarting lead stays the lead.
-    let fleet = Fleet::start(Shape { clusters: 1, nodes: 3, lease: Lease::Steady }).unwrap();
+    let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Long }).unwrap();
     let diary = fleet.state().join("diary");
     let file = fleet.write_manifest("counter", &counter(&diary.display().to_string())).unwrap();
-    let mut scene = Scene { fleet, diary };
+    let mut scene = CounterFleet { fleet, diary };
     scene.fleet.codeco(&["apply", "-f", &file]).unwrap();
     let (count, fresh, first) = scene.start(1);
     assert_eq!((count, fresh.as_str()), (0, "first"));
-    scene.serves();
+    scene.await_ready();
     let watch = Watch::start(scene.fleet.state());
 
     // Kill the agent while its copy stops: the restarted agent must find the checkpoint.
@@ -131,8 +131,8 @@ fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_mea
     let (count, fresh, mut here) = scene.start(2);
     assert_eq!((count, fresh.as_str()), (scene.last(), "true"));
     assert!(count > 0 && here != first);
-    scene.open(&first, draining);
-    scene.serves();
+    scene.uncordon(&first, draining);
+    scene.await_ready();
 
     // The next step needs the lead on another node, so move the copy until that holds.
     let mut copy = 2;
@@ -142,8 +142,8 @@ fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_mea
         copy += 1;
         let (count, fresh, next) = scene.start(copy);
         assert_eq!((count, fresh.as_str()), (scene.last(), "true"));
-        scene.open(&here, draining);
-        scene.serves();
+        scene.uncordon(&here, draining);
+        scene.await_ready();
         here = next;
     }
 
@@ -156,8 +156,8 @@ fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_mea
     assert_eq!((count, fresh.as_str()), (scene.last(), "true"));
     assert!(third != here);
     scene.revive(at);
-    scene.open(&here, draining);
-    scene.serves();
+    scene.uncordon(&here, draining);
+    scene.await_ready();
 
     // If a copy is lost without a checkpoint, its successor gets the previous checkpoint, marked as not
     // fresh.
@@ -168,7 +168,7 @@ fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_mea
     assert_eq!((count, fresh.as_str()), (left, "false"));
     assert!(fourth != third);
     scene.revive(at);
-    scene.serves();
+    scene.await_ready();
     let watched = watch.end();
     assert!(watched.seen > 0, "a watch that sees nothing proves nothing");
     never("two copies of what may run once", &watched.doubles);

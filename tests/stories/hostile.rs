@@ -30,7 +30,7 @@ pub(crate) const STORIES: &[Story] =
 const TIMES: u64 = 3;
 
 /// A fleet under attack.
-struct Siege {
+struct AttackedFleet {
     stage: Stage,
     ca: Ca,
     runtime: tokio::runtime::Runtime,
@@ -55,27 +55,27 @@ fn fleet_under_attack_refuses_each_attacker_with_the_reason_once_and_nothing_els
     drop(guard);
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let (ca, tokens) = (authority(&stage.fleet.hub_state()), stage.tokens());
-    let siege = Siege { stage, ca, runtime, tokens };
+    let siege = AttackedFleet { stage, ca, runtime, tokens };
     assert_eq!(siege.tokens.len(), 6, "{:?}", siege.tokens);
 
     let expiring = siege.short_lived_token();
     siege.impostor_is_left_alone(false_hub, "a hub was expected");
     siege.impostor_is_left_alone(false_peer, "a node of cluster edge-");
     siege.strangers_do_not_become_members();
-    siege.certificate_is_not_made_for_the_name_wished();
+    siege.certificate_ignores_the_requested_name();
     siege.members_give_no_orders_that_are_not_theirs();
     siege.members_ask_nothing_that_is_not_theirs();
     siege.oversized_messages_are_not_read();
     siege.garbage_is_dropped();
     siege.facts_that_their_owner_has_not_signed_are_not_believed();
-    siege.what_was_said_before_is_no_news();
+    siege.replayed_facts_change_nothing();
     siege.floods_are_held_back();
     siege.api_serves_nobody_without_the_role();
     siege.join_tokens_work_once_and_in_time(&expiring);
     drop(impostors);
 }
 
-impl Siege {
+impl AttackedFleet {
     /// Runs `attack` `TIMES` times, and checks that `member` refuses it for `reason` and logs that once.
     fn refused(&self, member: &str, reason: &str, text: &str, attack: impl FnMut()) {
         let metric = format!("codeco_transport_refusals_total{{reason=\"{reason}\"}}");
@@ -90,27 +90,27 @@ impl Siege {
             counted if counted >= TIMES as f64 => Ok(()),
             counted => Err(counted.to_string()),
         });
-        let told = self.stage.event(member, event, text, TIMES);
-        assert_eq!(told["type"], "Warning", "{told}");
-        self.logged_once(member, &told);
+        let event_view = self.stage.event(member, event, text, TIMES);
+        assert_eq!(event_view["type"], "Warning", "{event_view}");
+        self.logged_once(member, &event_view);
         self.stage.must_be_undisturbed(&self.tokens, text);
     }
 
     fn logged_once(&self, member: &str, event: &serde_json::Value) {
-        let said = [&event["object"]["name"], &event["message"]].map(|said| said.as_str().unwrap());
+        let needles = [&event["object"]["name"], &event["message"]].map(|said| said.as_str().unwrap());
         let log = self.stage.log(member);
         let lines: Vec<&str> =
-            log.lines().filter(|line| said.iter().all(|said| line.contains(said))).collect();
-        assert_eq!(lines.len(), 1, "{said:?} in the log of {member}: {lines:#?}");
+            log.lines().filter(|line| needles.iter().all(|said| line.contains(said))).collect();
+        assert_eq!(lines.len(), 1, "{needles:?} in the log of {member}: {lines:#?}");
     }
 
     /// Agents keep dialling the impostor because it is in their configuration, but never accept it.
     fn impostor_is_left_alone(&self, address: SocketAddr, expected: &str) {
         for member in ["edge-1/node-1", "edge-2/node-2"] {
             self.refused(member, "wrong_identity", "", || {});
-            let told = self.stage.event(member, "ConnectionRefused", expected, 2);
-            assert_eq!(told["object"]["name"], address.ip().to_string(), "{told}");
-            self.logged_once(member, &told);
+            let event = self.stage.event(member, "ConnectionRefused", expected, 2);
+            assert_eq!(event["object"]["name"], address.ip().to_string(), "{event}");
+            self.logged_once(member, &event);
         }
     }
 
@@ -129,11 +129,11 @@ impl Siege {
     }
 
     /// The certificate carries the token's identity, regardless of the name in the signing request.
-    fn certificate_is_not_made_for_the_name_wished(&self) {
+    fn certificate_ignores_the_requested_name(&self) {
         let token = self.join_token("edge-1", "1h");
-        let wish = format!("spiffe://{}/hub/{}", self.ca.trust_domain(), MemberId::random());
+        let requested_name = format!("spiffe://{}/hub/{}", self.ca.trust_domain(), MemberId::random());
         let to = self.stage.udp("hub");
-        let identity = self.runtime.block_on(attacker::join(&self.ca, to, &token, &wish)).unwrap();
+        let identity = self.runtime.block_on(attacker::join(&self.ca, to, &token, &requested_name)).unwrap();
         assert_eq!(identity.role, node_of("edge-1"));
         self.stage.must_be_undisturbed(&self.tokens, "a request to be a hub");
     }
@@ -161,7 +161,7 @@ impl Siege {
             let as_whom = credentials(&self.ca, node_of(who));
             let id = as_whom.identity().to_string();
             self.counted(to, metric, ("MessageRefused", id.trim_start_matches('/')), || {
-                let sent = attacker::order(&as_whom, self.stage.udp(to), vec![message.clone()]);
+                let sent = attacker::send_control(&as_whom, self.stage.udp(to), vec![message.clone()]);
                 assert_eq!(self.runtime.block_on(sent), 0, "an answer to an order of a stranger");
             });
             self.stage.event(to, "MessageRefused", text, TIMES);
@@ -214,14 +214,14 @@ impl Siege {
                 counted if counted >= 50.0 => Ok(()),
                 counted => Err(counted.to_string()),
             });
-            let told = self.stage.event(member, "ConnectionRefused", "unknown_datagram", 2);
-            self.logged_once(member, &told);
+            let event = self.stage.event(member, "ConnectionRefused", "unknown_datagram", 2);
+            self.logged_once(member, &event);
             self.stage.must_be_undisturbed(&self.tokens, "garbage");
         }
         let metric = "codeco_api_refusals_total{reason=\"handshake\"}";
         self.counted("hub", metric, ("RequestRefused", "handshake"), || {
             let mut stream = TcpStream::connect(self.api()).unwrap();
-            stream.set_read_timeout(Some(codeco_tests::PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(codeco_tests::WAIT_TIMEOUT)).unwrap();
             stream.write_all(b"GET /api/v1/apps HTTP/1.1\r\nhost: hub\r\n\r\n").unwrap();
             // The server may close or reset the connection, with or without an alert.
             let _ = stream.read_to_end(&mut Vec::new());
@@ -234,7 +234,7 @@ impl Siege {
         // Fetch the second node's facts from the first, then send altered versions back.
         let member = "edge-1/node-1";
         let to = self.stage.udp(member);
-        let genuine = self.runtime.block_on(attacker::overhear(&liar, to));
+        let genuine = self.runtime.block_on(attacker::fetch_relayed_facts(&liar, to));
         let owner = genuine.owner.clone();
         assert!(!genuine.delta.facts.is_empty() && !genuine.chain.is_empty(), "{genuine:?}");
         let later = |change: &dyn Fn(&mut SealedDelta)| {
@@ -262,20 +262,21 @@ impl Siege {
     }
 
     /// Replays old facts and a neighbour's messages. All are already known, so nothing changes.
-    fn what_was_said_before_is_no_news(&self) {
+    fn replayed_facts_change_nothing(&self) {
         let parrot = credentials(&self.ca, node_of("edge-1"));
-        let heard = self.runtime.block_on(attacker::overhear(&parrot, self.stage.udp("edge-1/node-1")));
-        let mut earlier = heard.clone();
+        let relayed =
+            self.runtime.block_on(attacker::fetch_relayed_facts(&parrot, self.stage.udp("edge-1/node-1")));
+        let mut earlier = relayed.clone();
         earlier.delta.incarnation -= 1;
         for member in ["edge-1/node-1", "edge-1/node-2"] {
-            let said = [heard.clone(), earlier.clone()].map(GossipMessage::Sealed);
-            let said: Vec<GossipMessage> = std::iter::repeat_n(said, 20).flatten().collect();
+            let replayed = [relayed.clone(), earlier.clone()].map(GossipMessage::Sealed);
+            let said: Vec<GossipMessage> = std::iter::repeat_n(replayed, 20).flatten().collect();
             self.runtime.block_on(attacker::gossip(&parrot, self.stage.udp(member), &said));
             self.stage.must_be_undisturbed(&self.tokens, "repeated facts");
         }
         // Facts are relayed only within a cluster, never to a hub.
         let text = "what only members of one cluster tell each other";
-        let message = GossipMessage::Sealed(heard);
+        let message = GossipMessage::Sealed(relayed);
         self.refused("hub", "malformed", &format!("{}: gossip: {text}", parrot.identity()), || {
             self.runtime.block_on(attacker::gossip(
                 &parrot,
@@ -342,9 +343,9 @@ impl Siege {
             &["token", "create", "--cluster", "edge-1"],
             &["token", "create", "--api", "admin", "--name", "mine"],
         ] {
-            let said = self.stage.run(refused).failed(4);
-            assert!(said.contains("token \"watcher\" is of role viewer, this needs "), "{said}");
-            assert!(said.contains("next: "), "{said}");
+            let printed = self.stage.run(refused).failed(4);
+            assert!(printed.contains("token \"watcher\" is of role viewer, this needs "), "{printed}");
+            assert!(printed.contains("next: "), "{printed}");
         }
         self.stage.run(&["context", "use", "admin"]).ok();
         self.stage.must_be_undisturbed(&self.tokens, "the API");
@@ -360,9 +361,11 @@ impl Siege {
     }
 
     fn join_tokens_work_once_and_in_time(&self, expiring: &JoinToken) {
-        let wish = format!("spiffe://{}/cluster/edge-1/node/{}", self.ca.trust_domain(), MemberId::random());
+        let requested_name =
+            format!("spiffe://{}/cluster/edge-1/node/{}", self.ca.trust_domain(), MemberId::random());
         let to = self.stage.udp("hub");
-        let join = |token: &JoinToken| self.runtime.block_on(attacker::join(&self.ca, to, token, &wish));
+        let join =
+            |token: &JoinToken| self.runtime.block_on(attacker::join(&self.ca, to, token, &requested_name));
         let refused = |token: &JoinToken, reason: &str| {
             self.refused("hub", reason, "", || drop(join(token).unwrap_err()));
         };

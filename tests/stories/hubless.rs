@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use codeco_tests::accounts::{audit, balance, continued};
-use codeco_tests::{Fleet, Lease, Shape, Story, Trouble, app, story, workloads};
+use codeco_tests::accounts::{audit, lost_records, mismatches};
+use codeco_tests::{Fleet, FleetShape, Lease, Story, TestError, app, story, workloads};
 use codeco_transport::identity::{JoinToken, MemberKey, TrustClock};
 use codeco_transport::{JoinConfig, JoinError, join_fleet};
 
@@ -50,7 +50,7 @@ fn try_token(fleet: &Fleet, text: &str) -> Result<(), JoinError> {
 }
 
 fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() {
-    let mut fleet = Fleet::start(Shape { clusters: 2, nodes: 2, lease: Lease::Steady }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Long }).unwrap();
     let before_file = fleet.write_manifest("before", &app("before", 2, 2)).unwrap();
     fleet.codeco(&["apply", "-f", &before_file]).unwrap();
     let before = until_ready(&fleet, &[("before", 4)]);
@@ -63,8 +63,8 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
     let spread = "  placement:\n    spread: {maxPerCluster: 2}\n";
     let after = app("after", 1, 3).replace("  placement:\n", spread);
     let after_file = fleet.write_manifest("after", &after).unwrap();
-    let said = fleet.codeco(&["apply", "-f", &after_file]).unwrap();
-    assert!(said.contains("created"), "{said}");
+    let printed = fleet.codeco(&["apply", "-f", &after_file]).unwrap();
+    assert!(printed.contains("created"), "{printed}");
     let after = until_ready(&fleet, &[("after", 4)]);
     let clusters: std::collections::BTreeSet<&str> =
         after.values().map(|(cluster, _)| cluster.as_str()).collect();
@@ -74,8 +74,8 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
     // together account for every process.
     let earlier = fleet.until("the accounts of both homes balance", |fleet| {
         let (books, found) = audit(fleet.state()).map_err(|e| e.to_string())?;
-        Trouble::unless_empty(found).unwrap();
-        let found = balance(&books, &workloads(|mark| books.node_of(mark).is_some()));
+        TestError::unless_empty(found).unwrap();
+        let found = mismatches(&books, &workloads(|mark| books.node_of(mark).is_some()));
         if found.is_empty() { Ok(books) } else { Err(found.join("; ")) }
     });
     let earlier = earlier.unwrap();
@@ -103,7 +103,7 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
     let refused = try_token(&fleet, &spent).unwrap_err();
     assert!(matches!(refused, JoinError::Refused { .. }), "{refused}");
     let (books, found) = audit(fleet.state()).unwrap();
-    Trouble::unless_empty([found, continued(&earlier, &books)].concat()).unwrap();
+    TestError::unless_empty([found, lost_records(&earlier, &books)].concat()).unwrap();
     let left = fleet.stop().unwrap();
     assert!(left.is_empty(), "{left:#?}");
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use codeco_console::local::{RuntimeKind, free_address};
 use codeco_protocol::units::WallTime;
-use codeco_tests::accounts::{audit, balance, histories};
-use codeco_tests::{LedgerBook, Story, Trouble, Watch, app, never, story, workloads};
+use codeco_tests::accounts::{audit, duplicate_promises, mismatches};
+use codeco_tests::{LedgerJournal, Story, TestError, Watch, app, never, story, workloads};
 use codeco_transport::identity::Credentials;
 use serde_json::Value;
 
@@ -39,7 +39,7 @@ fn wall_now() -> u64 {
 }
 
 /// Loads an agent's credentials from its state folder.
-fn kept(state: &Path) -> Credentials {
+fn stored_credentials(state: &Path) -> Credentials {
     Credentials::load(&state.join("member.key"), &state.join("member.pem")).unwrap()
 }
 
@@ -59,7 +59,7 @@ fn node(stage: &Stage, member: &str) -> Value {
     found.cloned().unwrap_or_else(|| panic!("{member}: {nodes:#?}"))
 }
 
-fn raised(node: &Value, condition: &str) -> bool {
+fn has_condition(node: &Value, condition: &str) -> bool {
     let conditions = node["conditions"].as_array().unwrap();
     conditions.iter().any(|c| c["type"] == condition && c["status"] == "True")
 }
@@ -97,30 +97,31 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     assert_eq!(after, before, "a connection ended");
 
     let away = 2;
-    let expires = kept(&stage.fleet.agents()[away].state).validity().not_after;
+    let expires = stored_credentials(&stage.fleet.agents()[away].state).validity().not_after;
     stage.fleet.kill(Some(away));
     // Cut the hub off from all members, including restarted ones, until the partition is healed below.
     stage.run(&["fault", "partition", "hub", "--for", "15m"]).ok();
     let cut = WallTime(wall_now());
     until("two lives of a certificate to pass", || {
-        let begun: Vec<u64> =
-            [0, 1].map(|at| kept(&stage.fleet.agents()[at].state).validity().not_before.0).to_vec();
+        let begun: Vec<u64> = [0, 1]
+            .map(|at| stored_credentials(&stage.fleet.agents()[at].state).validity().not_before.0)
+            .to_vec();
         let late = cut.0 + 2 * u64::try_from(LIFE.as_millis()).unwrap();
         if begun.iter().all(|begun| *begun > late) { Ok(()) } else { Err(format!("{begun:?} of {late}")) }
     });
     for at in [0, 1] {
-        let chain = kept(&stage.fleet.agents()[at].state).summary().unwrap();
-        let lead = kept(&stage.fleet.agents()[0].state).identity().id;
+        let chain = stored_credentials(&stage.fleet.agents()[at].state).summary().unwrap();
+        let lead = stored_credentials(&stage.fleet.agents()[0].state).identity().id;
         assert_eq!(chain.issuer.expect("signed by the cluster's issuer").holder, lead);
     }
     assert!(expires.0 < wall_now(), "the one that was away has expired");
-    assert_eq!(kept(&stage.fleet.agents()[away].state).validity().not_after, expires);
+    assert_eq!(stored_credentials(&stage.fleet.agents()[away].state).validity().not_after, expires);
     stage.fleet.start_agent(away).unwrap();
     // Ready means that the lead has granted it a lease.
     if let Err(error) = stage.fleet.wait_agent(away) {
         panic!("{error}\n{}", stage.log(members[away]));
     }
-    let renewed = kept(&stage.fleet.agents()[away].state);
+    let renewed = stored_credentials(&stage.fleet.agents()[away].state);
     assert!(renewed.validity().not_after > expires);
     assert!(renewed.summary().unwrap().issuer.is_some(), "signed by the cluster's issuer");
     // An agent accepts a new application and places it inside the cluster.
@@ -159,7 +160,7 @@ fn cluster_that_was_off_until_all_certificates_had_expired_starts_again_without_
         stage.fleet.kill(member);
     }
     let states: Vec<_> = stage.fleet.agents().iter().map(|agent| agent.state.clone()).collect();
-    let ends = states.iter().map(|state| kept(state).validity().not_after.0).max().unwrap();
+    let ends = states.iter().map(|state| stored_credentials(state).validity().not_after.0).max().unwrap();
     until("the certificates to expire", || {
         let now = wall_now();
         if now > ends + 1_000 { Ok(()) } else { Err(format!("{} ms left", ends + 1_000 - now)) }
@@ -169,7 +170,10 @@ fn cluster_that_was_off_until_all_certificates_had_expired_starts_again_without_
     }
     for at in [0, 1] {
         stage.fleet.wait_agent(at).unwrap();
-        assert!(kept(&states[at]).validity().not_after.0 > ends, "node {at} has a fresh certificate");
+        assert!(
+            stored_credentials(&states[at]).validity().not_after.0 > ends,
+            "node {at} has a fresh certificate"
+        );
     }
 }
 
@@ -178,7 +182,7 @@ fn node_that_returns_with_an_expired_certificate_is_flagged_renews_and_takes_wor
     stage.fleet.kill(Some(1));
     until("the certificate of node-2 to expire", || {
         let node = node(&stage, "edge-1/node-2");
-        if raised(&node, "CertificateExpired") { Ok(()) } else { Err(format!("{node:#}")) }
+        if has_condition(&node, "CertificateExpired") { Ok(()) } else { Err(format!("{node:#}")) }
     });
     let table = stage.run(&["get", "nodes"]).ok();
     assert!(table.contains("CertificateExpired"), "{table}");
@@ -187,7 +191,7 @@ fn node_that_returns_with_an_expired_certificate_is_flagged_renews_and_takes_wor
     stage.fleet.wait_agent(1).unwrap();
     until("node-2 to be ready with a fresh certificate", || {
         let node = node(&stage, "edge-1/node-2");
-        let good = node["status"] == "Ready" && !raised(&node, "CertificateExpired");
+        let good = node["status"] == "Ready" && !has_condition(&node, "CertificateExpired");
         if good { Ok(()) } else { Err(format!("{node:#}")) }
     });
     stage.event("edge-1/node-2", "CertificateRenewed", "a fresh certificate", 1);
@@ -204,7 +208,7 @@ fn nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged() {
     let tokens = stage.tokens();
     for member in ["edge-1/node-1", "edge-1/node-2"] {
         stage.event(member, "ClockUnknown", "set the clock", 1);
-        assert!(raised(&node(&stage, member), "ClockUnknown"));
+        assert!(has_condition(&node(&stage, member), "ClockUnknown"));
     }
     let table = stage.run(&["get", "nodes"]).ok();
     assert!(table.contains("Ready,ClockUnknown"), "{table}");
@@ -222,8 +226,8 @@ fn nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged() {
     stage.replicas_ready();
     until("the accounts to balance", || {
         let (books, found) = audit(&state).unwrap();
-        Trouble::unless_empty(found).unwrap();
-        let found = balance(&books, &workloads(|mark| books.node_of(mark).is_some()));
+        TestError::unless_empty(found).unwrap();
+        let found = mismatches(&books, &workloads(|mark| books.node_of(mark).is_some()));
         if found.is_empty() { Ok(()) } else { Err(found.join("; ")) }
     });
     let watched = watch.end();
@@ -242,11 +246,11 @@ fn node_that_was_revoked_is_cut_off_by_everybody_also_after_a_restart_and_nobody
     let mut stage = Stage::new(1, 3, RuntimeKind::Simulated);
     let viewer = stage.run(&["token", "create", "--api", "operator", "--name", "op"]).ok();
     stage.run_with(&["context", "add", "op"], &viewer).ok();
-    let said = stage.run(&["cert", "revoke", "edge-1/node-3"]).failed(4);
-    assert!(said.contains("admin"), "{said}");
+    let printed = stage.run(&["cert", "revoke", "edge-1/node-3"]).failed(4);
+    assert!(printed.contains("admin"), "{printed}");
     stage.run(&["context", "use", "admin"]).ok();
-    let said = stage.run(&["cert", "revoke", "edge-1/node-9"]).failed(3);
-    assert!(said.contains("edge-1/node-9") && said.contains("get certs"), "{said}");
+    let printed = stage.run(&["cert", "revoke", "edge-1/node-9"]).failed(3);
+    assert!(printed.contains("edge-1/node-9") && printed.contains("get certs"), "{printed}");
 
     let said = stage.run(&["cert", "revoke", "edge-1/node-3"]).ok();
     assert!(said.contains("edge-1/node-3") && said.contains("revoked"), "{said}");
@@ -263,7 +267,7 @@ fn node_that_was_revoked_is_cut_off_by_everybody_also_after_a_restart_and_nobody
     assert_eq!(cert(&stage, "edge-1/node-3")["state"], "Revoked");
     until("node-3 to be unknown", || {
         let node = node(&stage, "edge-1/node-3");
-        let gone = node["ready"] == false && raised(&node, "CertificateRevoked");
+        let gone = node["ready"] == false && has_condition(&node, "CertificateRevoked");
         if gone { Ok(()) } else { Err(format!("{node:#}")) }
     });
     let again = stage.run(&["cert", "revoke", "edge-1/node-3"]).ok();
@@ -376,11 +380,11 @@ fn node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_vi
         .stderr(log)
         .spawn()
         .unwrap();
-    let id = kept(&original.state).identity().to_string();
+    let id = stored_credentials(&original.state).identity().to_string();
     for member in ["hub", "edge-1/node-1"] {
-        let told = stage.event(member, "ConnectionRefused", "superseded: ", 2);
-        let said = told["message"].as_str().unwrap();
-        assert!(said.contains(&id) && said.contains("copy of the other's disk"), "{said}");
+        let event = stage.event(member, "ConnectionRefused", "superseded: ", 2);
+        let message = event["message"].as_str().unwrap();
+        assert!(message.contains(&id) && message.contains("copy of the other's disk"), "{message}");
     }
     until("the later process to be the node", || {
         let node = node(&stage, "edge-1/node-2");
@@ -394,15 +398,15 @@ fn node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_vi
     // Both journals have grown since the clone was made. No promise may be in both, and none may be made
     // twice.
     let (books, found) = audit(&stage.folder().join("fleet")).unwrap();
-    Trouble::unless_empty(found).unwrap();
+    TestError::unless_empty(found).unwrap();
     let (_, first) = books.ledgers.iter().find(|(node, _)| node.ends_with("node-2")).unwrap();
-    let mut second = LedgerBook::read(&copy, "edge-1".to_owned()).unwrap();
+    let mut second = LedgerJournal::read(&copy, "edge-1".to_owned()).unwrap();
     let shared = first.records.iter().zip(&second.records).take_while(|(a, b)| a == b).count();
     second.records.drain(..shared);
     assert!(!second.committed().is_empty(), "the later process has been given work, as the node");
     let mut both = books.clone();
     both.ledgers.insert("copy".to_owned(), second);
-    Trouble::unless_empty(histories(&both)).unwrap();
+    TestError::unless_empty(duplicate_promises(&both)).unwrap();
     drop(process.stdin.take());
     process.wait().unwrap();
 }

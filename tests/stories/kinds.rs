@@ -67,11 +67,11 @@ fn each_place_gets_one_replica_with_its_values_and_affinity_and_ports_count() {
             if fits { Ok(replicas) } else { Err(format!("{replicas:#?}")) }
         })
     };
-    let says = ("read", "echo $CAMERA; exec sleep 1000", json!({}));
+    let reader = ("read", "echo $CAMERA; exec sleep 1000", json!({}));
     let values = json!({"edge-2": {"CAMERA": "hall"}, "edge-2/node-2": {"CAMERA": "gate"}});
     stage.run(&["cordon", "edge-1/node-2"]).ok();
     stage.shows(&["get", "nodes"], "Cordoned");
-    stage.put(&scripts("reader", std::slice::from_ref(&says), &json!({"each": "node", "values": values})));
+    stage.put(&scripts("reader", std::slice::from_ref(&reader), &json!({"each": "node", "values": values})));
     for (replica, value) in places("reader", &["edge-1/node-1", "edge-2/node-1", "edge-2/node-2"])
         .iter()
         .zip(["\n", "hall\n", "gate\n"])
@@ -82,7 +82,7 @@ fn each_place_gets_one_replica_with_its_values_and_affinity_and_ports_count() {
     stage.run(&["drain", "edge-2/node-2"]).ok();
     stage.run(&["restart", "app/reader", "--wait"]).ok();
     assert_eq!(places("reader", &["edge-1/node-1", "edge-1/node-2", "edge-2/node-1"]).len(), 3);
-    stage.put(&scripts("site", std::slice::from_ref(&says), &json!({"each": "cluster"})));
+    stage.put(&scripts("site", std::slice::from_ref(&reader), &json!({"each": "cluster"})));
     places("site", &["edge-1/", "edge-2/"]);
 
     let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "NotIn", "values": ["node-1"]}]});

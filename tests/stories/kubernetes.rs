@@ -5,11 +5,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use codeco_console::kubernetes::{Cluster, Part, PlayedNode};
+use codeco_console::kubernetes::{Cluster, KubernetesComponent, KwokNode};
 use codeco_protocol::api::UsedEnergy;
 use codeco_protocol::gossip::EnergySource;
 use codeco_protocol::units::MicroJoules;
-use codeco_tests::{Fleet, Lease, PlayedKepler, Shape, cluster};
+use codeco_tests::{FakeKepler, Fleet, FleetShape, Lease, cluster};
 use codeco_tests::{KUBERNETES, Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
@@ -20,7 +20,7 @@ pub(crate) const STORIES: &[Story] = &[
         .needs(&KUBERNETES),
 ];
 
-const SHAPE: Shape = Shape { clusters: 3, nodes: 3, lease: Lease::Steady };
+const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Long };
 const EXAMPLES: [&str; 6] = [
     "agv-control",
     "decentralised-grids",
@@ -39,7 +39,7 @@ fn api_server_refuses_what_is_wrong_with_the_field_and_what_was_expected() {
     let (_folder, cluster) = cluster();
     let right = example("media-streaming");
     cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &right).unwrap();
-    for (from, to, told) in [
+    for (from, to, expected) in [
         (
             "performanceProfile: Latency",
             "performanceProfile: Fast",
@@ -54,14 +54,15 @@ fn api_server_refuses_what_is_wrong_with_the_field_and_what_was_expected() {
         let wrong = right.replacen(from, to, 1);
         let refused =
             cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &wrong).unwrap_err().to_string();
-        assert!(refused.contains(told), "{to}: {refused}");
+        assert!(refused.contains(expected), "{to}: {refused}");
     }
 }
 
 fn applications_applied_with_kubectl_run_on_the_fleet_which_goes_on_without_the_api_server() {
     let (_folder, mut cluster) = cluster();
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig().display());
-    let fleet = Fleet::start_placed(SHAPE, false, |local| local.tell_hub(kubeconfig.clone().into())).unwrap();
+    let fleet =
+        Fleet::start_placed(SHAPE, false, |local| local.add_hub_arg(kubeconfig.clone().into())).unwrap();
     for name in EXAMPLES {
         cluster.kubectl(&["apply", "-f", "-"], &example(name)).unwrap();
     }
@@ -87,9 +88,9 @@ fn applications_applied_with_kubectl_run_on_the_fleet_which_goes_on_without_the_
     assert!(message.contains("serviceName"), "{message}");
 
     let before = fleet.replicas().unwrap();
-    cluster.kill(Part::ApiServer);
+    cluster.kill(KubernetesComponent::ApiServer);
     fleet.codeco(&["get", "apps"]).unwrap();
-    cluster.start_part(Part::ApiServer).unwrap();
+    cluster.start_part(KubernetesComponent::ApiServer).unwrap();
     cluster.wait_ready().unwrap();
     cluster.kubectl(&["delete", "codecoapp", "media-streaming", "wrong", "--timeout=90s"], "").unwrap();
     let after = fleet.replicas().unwrap();
@@ -143,8 +144,8 @@ fn pods(cluster: &Cluster) -> Vec<(String, String, String)> {
 const POD_MICROJOULES: u64 = 1_234_567;
 
 /// Starts a fake Kepler for a node, which reports the same energy for each of its pods.
-fn kepler(cluster: Arc<Cluster>, node: String) -> PlayedKepler {
-    let say = move || {
+fn kepler(cluster: Arc<Cluster>, node: String) -> FakeKepler {
+    let metrics = move || {
         let mut text = "kepler_node_cpu_joules_total{path=\"\",zone=\"package\"} 1000\n".to_owned();
         for (name, uid, _) in pods(&cluster).into_iter().filter(|(.., on)| *on == node) {
             text += &format!(
@@ -153,12 +154,12 @@ fn kepler(cluster: Arc<Cluster>, node: String) -> PlayedKepler {
         }
         text
     };
-    PlayedKepler::start(say).unwrap()
+    FakeKepler::start(metrics).unwrap()
 }
 
 fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_are_killed() {
     let (_folder, cluster) = cluster();
-    let node = |number: u32| PlayedNode {
+    let node = |number: u32| KwokNode {
         name: format!("node-{number}"),
         labels: Vec::new(),
         cpu: "4".into(),
@@ -168,15 +169,15 @@ fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_a
     cluster.kubectl(&["create", "-f", "-"], FOREIGN).unwrap();
     let kubeconfig = cluster.kubeconfig();
     // The lease outlasts an agent's restart.
-    let shape = Shape { clusters: 1, ..SHAPE };
+    let shape = FleetShape { clusters: 1, ..SHAPE };
     let cluster = Arc::new(cluster);
     let keplers = [1, 2, 3].map(|node| kepler(Arc::clone(&cluster), format!("node-{node}")));
     let mut fleet = Fleet::start_placed(shape, false, |local| {
         local.run_pods("edge-1", &kubeconfig);
         for (at, kepler) in keplers.iter().enumerate() {
-            local.tell_agent(at, ["--kepler", &*kepler.url(), "--energy-ms", "1000"]);
+            local.add_agent_args(at, ["--kepler", &*kepler.url(), "--energy-ms", "1000"]);
         }
-        local.tell_hub(format!("--kubeconfig={}", kubeconfig.display()).into());
+        local.add_hub_arg(format!("--kubeconfig={}", kubeconfig.display()).into());
     })
     .unwrap();
     let wait = ["wait", "--for=condition=Ready", "codecoapp/web", "--timeout=90s"];
@@ -196,11 +197,11 @@ fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_a
     });
     energy.unwrap();
     let status = ["get", "codecoapp", "web", "-o=jsonpath={.status.energy}"];
-    let told = fleet.until("the object to tell it", |_| {
+    let reported = fleet.until("the object to tell it", |_| {
         let told = cluster.kubectl(&status, "").map_err(|e| e.to_string())?;
         if told == "4.90 J" { Ok(()) } else { Err(told) }
     });
-    told.unwrap();
+    reported.unwrap();
 
     // An agent is killed and restarted: no pod is started or stopped.
     fleet.local.kill(Some(1));

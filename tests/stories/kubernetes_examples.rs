@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use codeco_console::kubernetes::{Cluster, PlayedNode};
+use codeco_console::kubernetes::{Cluster, KwokNode};
 use codeco_tests::{CONTAINERS, Story, story};
-use codeco_tests::{Containers, Fleet, Lease, Shape, kubernetes};
+use codeco_tests::{Containers, Fleet, FleetShape, Lease, kubernetes};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -16,7 +16,7 @@ pub(crate) const STORIES: &[Story] =
     &[story!(examples_and_published_applications_run_where_they_must_and_say_so_in_kubectl, 12)
         .needs(&CONTAINERS)];
 
-const SHAPE: Shape = Shape { clusters: 3, nodes: 3, lease: Lease::Steady };
+const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Long };
 
 /// Each service, with the allowed prefixes of `CLUSTER/NODE` for its copies.
 type Places = &'static [(&'static str, &'static [&'static str])];
@@ -125,19 +125,19 @@ struct Stage {
 }
 
 impl Stage {
-    fn set() -> Self {
+    fn start() -> Self {
         let tools = kubernetes();
         let folder = codeco_tests::folder("codeco-examples-").unwrap();
         let start = |name: &str| Cluster::start(&tools, &folder.path().join(name), name).unwrap();
         let management = start("management");
-        management.define_apps().unwrap();
-        let node = |number: u32| PlayedNode {
+        management.install_crds().unwrap();
+        let node = |number: u32| KwokNode {
             name: format!("node-{number}"),
             labels: Vec::new(),
             cpu: "8".into(),
             memory: "16Gi".into(),
         };
-        let nodes: Vec<PlayedNode> = (1..=SHAPE.nodes).map(node).collect();
+        let nodes: Vec<KwokNode> = (1..=SHAPE.nodes).map(node).collect();
         let edges: Vec<Cluster> =
             (1..=SHAPE.clusters).map(|number| start(&format!("edge-{number}"))).collect();
         edges.iter().for_each(|edge| edge.add_nodes(&nodes).unwrap());
@@ -145,9 +145,9 @@ impl Stage {
         let fleet = Fleet::start_placed(SHAPE, false, |local| {
             edges.iter().for_each(|edge| local.run_pods(edge.name(), &edge.kubeconfig()));
             for at in 0..local.agents().len() {
-                local.tell_agent(at, ["--cri-socket".into(), containers.socket().into_os_string()]);
+                local.add_agent_args(at, ["--cri-socket".into(), containers.socket().into_os_string()]);
             }
-            local.tell_hub(format!("--kubeconfig={}", management.kubeconfig().display()).into());
+            local.add_hub_arg(format!("--kubeconfig={}", management.kubeconfig().display()).into());
         });
         Self { fleet: fleet.unwrap(), management, edges, _containers: containers, _folder: folder }
     }
@@ -189,24 +189,24 @@ impl Stage {
 
     /// Waits until the placements in the object's status match the pods in the edge clusters, and returns
     /// them.
-    fn check_told(&self, app: &str) -> Vec<(String, String)> {
+    fn await_status_matches_pods(&self, app: &str) -> Vec<(String, String)> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let place = |one: &Value| format!("{}/{}", text(&one["clusterName"]), text(&one["nodeName"]));
-        let as_told = self.fleet.until(&format!("{app} tells of its pods"), |_| {
+        let matching = self.fleet.until(&format!("{app} tells of its pods"), |_| {
             let object = self.object(app);
             let placements = object["status"]["placements"].as_array().unwrap();
-            let mut told: Vec<(String, String)> =
+            let mut in_status: Vec<(String, String)> =
                 placements.iter().map(|one| (text(&one["serviceName"]), place(one))).collect();
-            told.sort();
+            in_status.sort();
             let pods = self.pods(app)?;
-            if told == pods { Ok(pods) } else { Err(format!("{pods:#?}, but {object:#}")) }
+            if in_status == pods { Ok(pods) } else { Err(format!("{pods:#?}, but {object:#}")) }
         });
-        as_told.unwrap()
+        matching.unwrap()
     }
 }
 
 fn examples_and_published_applications_run_where_they_must_and_say_so_in_kubectl() {
-    let stage = Stage::set();
+    let stage = Stage::start();
     let kubectl = |arguments: &[&str]| stage.management.kubectl(arguments, "").unwrap();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples");
     for (app, ..) in EXAMPLES {
@@ -220,7 +220,7 @@ fn examples_and_published_applications_run_where_they_must_and_say_so_in_kubectl
     for (app, ready, places) in EXAMPLES {
         let row = rows.iter().find(|row| row[0] == app).unwrap();
         assert_eq!(row[1..3], [ready, "OK"], "{table}");
-        let pods = stage.check_told(app);
+        let pods = stage.await_status_matches_pods(app);
         let clusters: BTreeSet<&str> = pods.iter().filter_map(|(_, at)| at.split('/').next()).collect();
         assert_eq!(row[3].split(',').collect::<BTreeSet<_>>(), clusters, "{table}");
         for (service, place) in &pods {
@@ -243,6 +243,6 @@ fn examples_and_published_applications_run_where_they_must_and_say_so_in_kubectl
     stage.management.kubectl(&["apply", "-f", "-"], PUBLISHED).unwrap();
     stage.wait_ready();
     for (app, pods) in [("acm-both", 2), ("acm-backend", 1), ("acm-frontend", 1)] {
-        assert_eq!(stage.check_told(app).len(), pods, "{app}");
+        assert_eq!(stage.await_status_matches_pods(app).len(), pods, "{app}");
     }
 }

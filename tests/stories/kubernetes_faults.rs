@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use codeco_console::kubernetes::{Cluster, Part, PlayedNode};
+use codeco_console::kubernetes::{Cluster, KubernetesComponent, KwokNode};
 use codeco_protocol::api::ClusterView;
 use codeco_protocol::units::MilliCpu;
-use codeco_tests::{Fleet, Lease, PodLog, Shape, cluster, until};
+use codeco_tests::{Fleet, FleetShape, Lease, PodLog, cluster, until};
 use codeco_tests::{KUBERNETES, Story, story};
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
@@ -105,7 +105,7 @@ impl Pod {
     }
 }
 
-struct Bed {
+struct Testbed {
     runtime: tokio::runtime::Runtime,
     api: Api<k8s_openapi::api::core::v1::Pod>,
     cluster: Cluster,
@@ -114,7 +114,7 @@ struct Bed {
     read: usize,
 }
 
-impl Bed {
+impl Testbed {
     /// Lists the pods from the API server directly; kubectl would take CPU time that the fleet needs.
     fn pods(&self) -> Result<Vec<Pod>, String> {
         let selector = ListParams::default().labels("app.kubernetes.io/name=crowd");
@@ -124,7 +124,7 @@ impl Bed {
     }
 
     /// Like `pods`, but pauses first, for use in wait loops.
-    fn look(&self) -> Result<Vec<Pod>, String> {
+    fn poll_pods(&self) -> Result<Vec<Pod>, String> {
         std::thread::sleep(PAUSE);
         self.pods()
     }
@@ -133,7 +133,7 @@ impl Bed {
     fn begin(&self) -> Vec<Pod> {
         self.cluster.kubectl(&["apply", "-f", "-"], &crowd("first")).unwrap();
         let some = self.fleet.until("some pods run", |_| {
-            let ready: Vec<Pod> = self.look()?.into_iter().filter(|pod| pod.is_ready).collect();
+            let ready: Vec<Pod> = self.poll_pods()?.into_iter().filter(|pod| pod.is_ready).collect();
             if ready.len() >= REPLICAS / 8 { Ok(ready) } else { Err(format!("{} pods", ready.len())) }
         });
         some.unwrap()
@@ -141,8 +141,8 @@ impl Bed {
 
     /// Waits until each replica has exactly one ready pod, and there are no others.
     fn settle(&self, word: &str) -> Vec<Pod> {
-        let look = |_: &Fleet| {
-            let pods = self.look()?;
+        let poll = |_: &Fleet| {
+            let pods = self.poll_pods()?;
             let replicas: BTreeSet<&str> = pods.iter().map(|pod| pod.replica.as_str()).collect();
             let right = pods.iter().filter(|pod| pod.is_ready && !pod.is_ending && pod.word == word).count();
             if (pods.len(), replicas.len(), right) == (REPLICAS, REPLICAS, REPLICAS) {
@@ -153,15 +153,15 @@ impl Bed {
                 Err(format!("{} pods of {} replicas, {right} ready: {odd:?}", pods.len(), replicas.len()))
             }
         };
-        self.fleet.until("each replica has one pod", look).unwrap()
+        self.fleet.until("each replica has one pod", poll).unwrap()
     }
 
     /// Asserts that no pod that was ready has been deleted.
     fn check_kept(&self, before: &[Pod], after: &[Pod]) {
         let there: BTreeSet<&str> = after.iter().map(|pod| pod.uid.as_str()).collect();
         let gone: Vec<&Pod> = before.iter().filter(|pod| !there.contains(pod.uid.as_str())).collect();
-        let told = gone.first().map(|pod| self.events_of(pod)).unwrap_or_default();
-        assert!(gone.is_empty(), "{} that served are gone: {:?}\n{told}", gone.len(), gone.first());
+        let events = gone.first().map(|pod| self.events_of(pod)).unwrap_or_default();
+        assert!(gone.is_empty(), "{} that served are gone: {:?}\n{events}", gone.len(), gone.first());
         let ended = self.log().ended_since(self.read);
         let served: Vec<&Pod> =
             before.iter().filter(|pod| ended.contains(&format!("default/{}", pod.name))).collect();
@@ -172,8 +172,8 @@ impl Bed {
     fn events_of(&self, pod: &Pod) -> String {
         let events = self.fleet.codeco(&["get", "events"]).unwrap_or_else(|error| error.to_string());
         let replica = format!("one-{} ", pod.replica);
-        let is_told = |line: &&str| line.contains(&replica) || !line.contains("/one-");
-        events.lines().filter(is_told).collect::<Vec<_>>().join("\n")
+        let is_relevant = |line: &&str| line.contains(&replica) || !line.contains("/one-");
+        events.lines().filter(is_relevant).collect::<Vec<_>>().join("\n")
     }
 
     fn log(&self) -> PodLog {
@@ -185,19 +185,19 @@ impl Bed {
         self.cluster.kubectl(&["delete", "codecoapp", "crowd", "--timeout=120s"], "").unwrap();
         assert_eq!(self.pods().unwrap().len(), 0, "pods are left over");
         let log = self.log();
-        let overdrawn = log.overdrawn(CPU, WANTED, KNOWN_AFTER);
+        let overdrawn = log.overcommitted(CPU, WANTED, KNOWN_AFTER);
         assert!(overdrawn.is_empty(), "promised more than was free: {overdrawn:#?}");
         self.read = log.0.len();
     }
 
     fn lead(&self) -> usize {
-        let look = |fleet: &Fleet| {
+        let poll = |fleet: &Fleet| {
             let clusters: Vec<ClusterView> = fleet.get("clusters").map_err(|error| error.to_string())?;
             let lead = clusters.first().and_then(|cluster| cluster.lead.clone()).map(|lead| lead.to_string());
             let at = fleet.local.agents().iter().position(|agent| Some(&agent.name) == lead.as_ref());
             at.ok_or_else(|| format!("{lead:?}"))
         };
-        self.fleet.until("there is a lead", look).unwrap()
+        self.fleet.until("there is a lead", poll).unwrap()
     }
 
     fn restart_agent(&mut self, at: usize) {
@@ -206,40 +206,40 @@ impl Bed {
         self.fleet.local.wait_agent(at).unwrap();
     }
 
-    fn restart_after(&mut self, part: Part, away: Duration) {
+    fn restart_after(&mut self, part: KubernetesComponent, away: Duration) {
         self.cluster.kill(part);
         std::thread::sleep(away);
         self.cluster.start_part(part).unwrap();
         self.cluster.wait_ready().unwrap();
         // A real kubelet retries status updates until they succeed, but kwok gives up on some pods after an
         // error. Restart it, so that it processes all pods again.
-        self.cluster.kill(Part::Kwok);
-        self.cluster.start_part(Part::Kwok).unwrap();
+        self.cluster.kill(KubernetesComponent::Kwok);
+        self.cluster.start_part(KubernetesComponent::Kwok).unwrap();
     }
 }
 
-fn node(number: u32) -> PlayedNode {
+fn node(number: u32) -> KwokNode {
     let name = format!("node-{number}");
-    PlayedNode { name, labels: Vec::new(), cpu: format!("{}m", CPU.0), memory: "64Gi".into() }
+    KwokNode { name, labels: Vec::new(), cpu: format!("{}m", CPU.0), memory: "64Gi".into() }
 }
 
-fn bed() -> (tempfile::TempDir, Bed) {
+fn bed() -> (tempfile::TempDir, Testbed) {
     let (folder, cluster) = cluster();
     cluster.add_nodes(&(1..=NODES).map(node).collect::<Vec<_>>()).unwrap();
     let kubeconfig = cluster.kubeconfig();
-    let shape = Shape { clusters: 1, nodes: NODES, lease: Lease::Steady };
+    let shape = FleetShape { clusters: 1, nodes: NODES, lease: Lease::Long };
     let fleet = Fleet::start_placed(shape, false, |local| {
         local.run_pods("edge-1", &kubeconfig);
-        local.tell_hub(format!("--kubeconfig={}", kubeconfig.display()).into());
+        local.add_hub_arg(format!("--kubeconfig={}", kubeconfig.display()).into());
     });
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let client = runtime.block_on(codeco_actors::kubernetes::client(&kubeconfig.display().to_string()));
     let api = Api::default_namespaced(client.unwrap());
-    (folder, Bed { runtime, api, cluster, fleet: fleet.unwrap(), read: 0 })
+    (folder, Testbed { runtime, api, cluster, fleet: fleet.unwrap(), read: 0 })
 }
 
 /// Runs one case and prints its duration.
-fn case(bed: &mut Bed, name: &str, run: impl FnOnce(&mut Bed)) {
+fn case(bed: &mut Testbed, name: &str, run: impl FnOnce(&mut Testbed)) {
     let began = Instant::now();
     run(bed);
     eprintln!("{name}: {:.0} s", began.elapsed().as_secs_f64());
@@ -247,7 +247,7 @@ fn case(bed: &mut Bed, name: &str, run: impl FnOnce(&mut Bed)) {
 
 fn processes_that_die_while_pods_are_placed_cost_none_of_them() {
     let (_folder, mut bed) = bed();
-    type Fault = fn(&mut Bed);
+    type Fault = fn(&mut Testbed);
     let faults: [(&str, Fault); 6] = [
         ("an agent is killed", |bed| {
             let at = (bed.lead() + 1) % NODES as usize;
@@ -262,14 +262,14 @@ fn processes_that_die_while_pods_are_placed_cost_none_of_them() {
             bed.fleet.local.start_hub().unwrap();
             bed.fleet.local.wait_hub().unwrap();
         }),
-        ("the API server is away", |bed| bed.restart_after(Part::ApiServer, AWAY)),
+        ("the API server is away", |bed| bed.restart_after(KubernetesComponent::ApiServer, AWAY)),
         // Pods get created, but the responses are lost.
         ("the API server hangs", |bed| {
-            bed.cluster.hang(Part::ApiServer, true);
+            bed.cluster.set_suspended(KubernetesComponent::ApiServer, true);
             std::thread::sleep(SILENT);
-            bed.cluster.hang(Part::ApiServer, false);
+            bed.cluster.set_suspended(KubernetesComponent::ApiServer, false);
         }),
-        ("etcd is away", |bed| bed.restart_after(Part::Etcd, SILENT)),
+        ("etcd is away", |bed| bed.restart_after(KubernetesComponent::Etcd, SILENT)),
     ];
     for (name, fault) in faults {
         case(&mut bed, name, |bed| {
@@ -288,7 +288,7 @@ fn nodes_pods_and_wishes_that_change_while_pods_are_placed_lose_none_of_them() {
         bed.begin();
         bed.cluster.kubectl(&["delete", "node", "node-2"], "").unwrap();
         let served_elsewhere = bed.fleet.until("all serve elsewhere", |_| {
-            let pods = bed.look()?;
+            let pods = bed.poll_pods()?;
             let elsewhere = pods.iter().filter(|pod| pod.is_ready && !pod.is_ending && pod.node != "node-2");
             let replicas: BTreeSet<&str> = elsewhere.map(|pod| pod.replica.as_str()).collect();
             if replicas.len() == REPLICAS { Ok(()) } else { Err(format!("{} replicas", replicas.len())) }
@@ -325,14 +325,14 @@ fn nodes_pods_and_wishes_that_change_while_pods_are_placed_lose_none_of_them() {
         bed.end();
     });
     case(&mut bed, "kube-scheduler fills the same nodes", |bed| {
-        bed.cluster.start_part(Part::Scheduler).unwrap();
+        bed.cluster.start_part(KubernetesComponent::Scheduler).unwrap();
         bed.cluster.kubectl(&["apply", "-f", "-"], FOREIGN).unwrap();
         bed.begin();
         bed.settle("first");
         bed.cluster.kubectl(&["rollout", "status", "deployment/foreign", "--timeout=60s"], "").unwrap();
         bed.end();
         bed.cluster.kubectl(&["delete", "deployment", "foreign", "--cascade=foreground"], "").unwrap();
-        bed.cluster.kill(Part::Scheduler);
+        bed.cluster.kill(KubernetesComponent::Scheduler);
     });
     case(&mut bed, "the specification changes", |bed| {
         bed.begin();
@@ -344,7 +344,7 @@ fn nodes_pods_and_wishes_that_change_while_pods_are_placed_lose_none_of_them() {
         bed.begin();
         bed.end();
         let left = until("nothing comes after it", || {
-            let pods = bed.look()?;
+            let pods = bed.poll_pods()?;
             if pods.is_empty() { Ok(()) } else { Err(format!("{pods:?}")) }
         });
         left.unwrap();

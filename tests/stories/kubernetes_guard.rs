@@ -5,11 +5,11 @@ use std::ffi::OsString;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use codeco_console::kubernetes::{Cluster, Part, PlayedNode};
+use codeco_console::kubernetes::{Cluster, KubernetesComponent, KwokNode};
 use codeco_protocol::api::{ENV_APP, ENV_FENCING_TOKEN};
 use codeco_protocol::checkpoint::{ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH};
 use codeco_tests::{CONTAINERS, Story, story};
-use codeco_tests::{Fleet, IMAGE, Lease, RealNode, Shape, kubernetes, never, program};
+use codeco_tests::{Fleet, FleetShape, IMAGE, Lease, RealNode, kubernetes, never, program};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -17,14 +17,14 @@ pub(crate) const STORIES: &[Story] =
     &[story!(pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard, 8)
         .needs(&CONTAINERS)];
 
-const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
+const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
 /// Timeout of every wait, sized for a busy machine. It is not an assertion on timing.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Pause between two process scans, so that guard and kubelet get enough CPU to act in time.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// A manifest with one fenced replica, pinned to `node` if given.
-fn once(app: &str, node: Option<&str>) -> String {
+fn fenced_app(app: &str, node: Option<&str>) -> String {
     let selector = node.map(|node| format!("nodeSelector: {{kubernetes.io/hostname: {node}}}"));
     format!(
         "
@@ -84,24 +84,24 @@ struct Stage {
 
 impl Stage {
     /// Starts a cluster whose first node is simulated and has no guard; the other two are real.
-    fn set() -> Self {
+    fn start() -> Self {
         let tools = kubernetes();
         let folder = codeco_tests::folder("codeco-guard-").unwrap();
         let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
-        cluster.define_apps().unwrap();
+        cluster.install_crds().unwrap();
         let name = "node-1".to_owned();
         cluster
-            .add_nodes(&[PlayedNode { name, labels: vec![], cpu: "4".into(), memory: "8Gi".into() }])
+            .add_nodes(&[KwokNode { name, labels: vec![], cpu: "4".into(), memory: "8Gi".into() }])
             .unwrap();
         // Stop kwok, which would otherwise simulate the kubelets of the real nodes too.
-        cluster.kill(Part::Kwok);
+        cluster.kill(KubernetesComponent::Kwok);
         let real = |name| RealNode::start(&tools, &cluster, folder.path(), name).unwrap();
         let nodes = [real("node-2"), real("node-3")];
         let kubeconfig = cluster.kubeconfig();
         let fleet = Fleet::start_placed(SHAPE, false, |local| {
             local.run_pods("edge-1", &kubeconfig);
             for (at, node) in nodes.iter().enumerate() {
-                local.tell_agent(
+                local.add_agent_args(
                     at + 1,
                     [std::ffi::OsString::from("--cri-socket"), node.containers().socket().into_os_string()],
                 );
@@ -149,7 +149,7 @@ impl Stage {
             if now.iter().any(|token| token != first) {
                 return ended.unwrap();
             }
-            assert!(since.elapsed() < PATIENCE, "{now:?} runs\n{}", self.fleet.logs());
+            assert!(since.elapsed() < WAIT_TIMEOUT, "{now:?} runs\n{}", self.fleet.logs());
             std::thread::sleep(PAUSE);
         }
     }
@@ -187,20 +187,20 @@ impl Drop for Standby {
 }
 
 fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() {
-    let mut stage = Stage::set();
+    let mut stage = Stage::start();
     let lease = stage.fleet.lease();
     // A node without a guard is rejected with a reason, before any pod is created.
-    stage.apply("unguarded", &once("unguarded", Some("node-1")));
-    let told = stage.fleet.until("the reason is told", |fleet| {
+    stage.apply("unguarded", &fenced_app("unguarded", Some("node-1")));
+    let explanation = stage.fleet.until("the reason is told", |fleet| {
         let told = fleet.codeco(&["explain", "app/unguarded"]).map_err(|e| e.to_string())?;
         if told.contains("may run once only") { Ok(told) } else { Err(told) }
     });
-    println!("{}", told.unwrap());
+    println!("{}", explanation.unwrap());
     assert_eq!(stage.cluster.kubectl(&["get", "pods", "-o", "name"], "").unwrap(), "");
 
     // A user force-deletes the pod: the API server forgets it at once, while the kubelet still grants the
     // grace period.
-    let patient = once("patient", None).replace("PeriodSeconds: 1", "PeriodSeconds: 8");
+    let patient = fenced_app("patient", None).replace("PeriodSeconds: 1", "PeriodSeconds: 8");
     stage.apply("patient", &patient);
     let (_, at) = stage.copy("patient");
     let node = stage.fleet.local.agents()[at].name.clone();
@@ -218,7 +218,7 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
         if now.is_disjoint(&first) && !now.is_empty() {
             break;
         }
-        if forced.elapsed() > PATIENCE {
+        if forced.elapsed() > WAIT_TIMEOUT {
             let pods = stage.cluster.kubectl(&["describe", "pods"], "").unwrap();
             panic!("nothing follows it\n{pods}\n{}", stage.fleet.logs());
         }
@@ -230,21 +230,21 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
 
     // The checkpoint that a container writes when it stops is passed to the next copy.
     let leaves = r#"trap "printf seven > $CODECO_CHECKPOINT_FILE; exit 0" TERM; sleep 1000000 & wait"#;
-    stage.apply("heir", &once("heir", None).replace("sleep 1000000 & wait", leaves));
+    stage.apply("heir", &fenced_app("heir", None).replace("sleep 1000000 & wait", leaves));
     let (first, at) = stage.copy("heir");
     let node = format!("edge-1/{}", stage.fleet.local.agents()[at].name);
     stage.fleet.codeco(&["drain", &node]).unwrap();
-    let told = stage.fleet.until("the next copy runs", |_| {
+    let checkpoint = stage.fleet.until("the next copy runs", |_| {
         let next = processes("heir").into_iter().find(|(token, _)| *token != first);
         let (_, pid) = next.ok_or("none")?;
         Ok([ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH].map(|name| variable(pid, name)))
     });
-    assert_eq!(told.unwrap(), [Some("seven".to_owned()), Some("true".to_owned())]);
+    assert_eq!(checkpoint.unwrap(), [Some("seven".to_owned()), Some("true".to_owned())]);
     stage.fleet.codeco(&["uncordon", &node]).unwrap();
     stage.fleet.codeco(&["delete", "app/heir"]).unwrap();
 
     // The agent is stopped with SIGSTOP, while the kubelet keeps running.
-    stage.apply("once", &once("once", None));
+    stage.apply("once", &fenced_app("once", None));
     let (first, at) = stage.copy("once");
     let cut = Instant::now();
     kill_process(stage.agent(at), Signal::STOP).unwrap();

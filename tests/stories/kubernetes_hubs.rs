@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use codeco_console::kubernetes::Cluster;
 use codeco_console::local::{free_address, get};
-use codeco_tests::{Fleet, Lease, Shape, cluster, program, until};
+use codeco_tests::{Fleet, FleetShape, Lease, cluster, program, until};
 use codeco_tests::{KUBERNETES, Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -16,7 +16,7 @@ pub(crate) const STORIES: &[Story] =
     &[story!(second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice, 8)
         .needs(&KUBERNETES)];
 
-const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
+const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
 
 /// A manifest with autonomous replicas.
 fn app(name: &str, replicas: u32) -> String {
@@ -40,12 +40,12 @@ spec:
 }
 
 /// A second hub of the fleet, with its own state and the same CA.
-struct Second {
+struct SecondHub {
     child: Child,
     udp: SocketAddr,
 }
 
-impl Second {
+impl SecondHub {
     fn start(folder: &Path, authority: &Path, udp: SocketAddr, kubeconfig: &str) -> Self {
         let ca = folder.join("ca");
         std::fs::create_dir_all(&ca).unwrap();
@@ -70,7 +70,7 @@ impl Second {
     }
 }
 
-impl Drop for Second {
+impl Drop for SecondHub {
     fn drop(&mut self) {
         // The process may already have exited.
         let _ = self.child.kill();
@@ -101,15 +101,15 @@ fn second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice() 
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig().display());
     let udp = free_address().unwrap();
     let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
-        local.tell_hub(kubeconfig.clone().into());
+        local.add_hub_arg(kubeconfig.clone().into());
         for at in 0..3 {
-            local.tell_agent(at, ["--hub".to_owned(), udp.to_string()]);
+            local.add_agent_args(at, ["--hub".to_owned(), udp.to_string()]);
         }
     })
     .unwrap();
     let state = folder.path().join("hub-2");
     std::fs::create_dir_all(&state).unwrap();
-    let second = Second::start(&state, &fleet.local.hub_state().join("ca"), udp, &kubeconfig);
+    let second = SecondHub::start(&state, &fleet.local.hub_state().join("ca"), udp, &kubeconfig);
     cluster.kubectl(&["apply", "-f", "-"], &app("web", 3)).unwrap();
     ready(&cluster, "web");
     let before = tokens(&fleet, "web");

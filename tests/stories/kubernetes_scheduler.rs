@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use codeco_console::kubernetes::{Cluster, Part, PlayedNode};
+use codeco_console::kubernetes::{Cluster, KubernetesComponent, KwokNode};
 use codeco_node_agent::scheduler::{self, SchedulerOptions};
 use codeco_protocol::api::ShadowReport;
 use codeco_protocol::authority::Authority;
-use codeco_tests::{Fleet, Lease, Shape, cluster};
+use codeco_tests::{Fleet, FleetShape, Lease, cluster};
 use codeco_tests::{KUBERNETES, Story, story, until};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, PostParams};
@@ -31,7 +31,7 @@ const SPECS: u64 = 200;
 const SEED: u64 = 1;
 
 /// Twelve nodes of different sizes in three zones; one has no zone. The story cordons or taints some.
-fn nodes() -> Vec<PlayedNode> {
+fn nodes() -> Vec<KwokNode> {
     let node = |at: u32| {
         let mut labels =
             vec![("disk".to_owned(), if at.is_multiple_of(2) { "ssd" } else { "hdd" }.to_owned())];
@@ -40,24 +40,24 @@ fn nodes() -> Vec<PlayedNode> {
             let zone = ["a", "b", "c"][at as usize % 3].to_owned();
             labels.push(("topology.kubernetes.io/zone".to_owned(), zone));
         }
-        PlayedNode { name: format!("node-{at}"), labels, cpu: (2 + at % 4).to_string(), memory: "8Gi".into() }
+        KwokNode { name: format!("node-{at}"), labels, cpu: (2 + at % 4).to_string(), memory: "8Gi".into() }
     };
     (0..12).map(node).collect()
 }
 
-struct Running {
+struct RunningScheduler {
     runtime: tokio::runtime::Runtime,
     client: kube::Client,
     report: watch::Receiver<ShadowReport>,
     _stop: oneshot::Sender<()>,
 }
 
-fn schedule(cluster: &Cluster, authority: Authority) -> Running {
+fn schedule(cluster: &Cluster, authority: Authority) -> RunningScheduler {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let from = cluster.kubeconfig().display().to_string();
     let client = runtime.block_on(codeco_actors::kubernetes::client(&from)).unwrap();
     let names = scheduler::SCHEDULER_NAMES.map(str::to_owned).to_vec();
-    let (report, told) = watch::channel(ShadowReport::default());
+    let (report, reports) = watch::channel(ShadowReport::default());
     let (stop, stopped) = oneshot::channel::<()>();
     let options = SchedulerOptions { names, authority };
     let asks = client.clone();
@@ -66,7 +66,7 @@ fn schedule(cluster: &Cluster, authority: Authority) -> Running {
         let stopped = Box::pin(async { drop(stopped.await) });
         scheduler::run(asks, options, report, &mut holds, stopped).await;
     });
-    Running { runtime, client, report: told, _stop: stop }
+    RunningScheduler { runtime, client, report: reports, _stop: stop }
 }
 
 /// A random pod with up to two scheduling constraints.
@@ -155,7 +155,7 @@ fn kube_scheduler_and_we_agree_on_what_is_possible_and_why_not() {
         cluster.kubectl(&["patch", "node", node, "--subresource=status", "-p", gpus], "").unwrap();
     }
     let running = schedule(&cluster, Authority::Observe);
-    cluster.start_part(Part::Scheduler).unwrap();
+    cluster.start_part(KubernetesComponent::Scheduler).unwrap();
     let mut report = running.report.clone();
     let pods: Api<Pod> = Api::default_namespaced(running.client.clone());
     let report = running.runtime.block_on(async {
@@ -170,8 +170,8 @@ fn kube_scheduler_and_we_agree_on_what_is_possible_and_why_not() {
             } = report;
             same_node + other_node + refused_by_us + refused_by_them + refused_by_both >= SPECS
         };
-        let heard = tokio::time::timeout(Duration::from_secs(30), report.wait_for(all)).await;
-        heard.map_or_else(|_| running.report.borrow().clone(), |report| report.unwrap().clone())
+        let complete = tokio::time::timeout(Duration::from_secs(30), report.wait_for(all)).await;
+        complete.map_or_else(|_| running.report.borrow().clone(), |report| report.unwrap().clone())
     });
     let placed = report.same_node + report.other_node;
     assert!(placed > SPECS / 4 && report.refused_by_both > SPECS / 8, "too easy, or too hard: {report:#?}");
@@ -281,7 +281,7 @@ spec:
 
 fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_is_told_in_known_words() {
     let (_folder, cluster) = cluster();
-    let node = |at: u32| PlayedNode {
+    let node = |at: u32| KwokNode {
         name: format!("node-{at}"),
         labels: Vec::new(),
         cpu: "2".into(),
@@ -320,8 +320,12 @@ fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_
             .kubectl(&["get", "events", "--field-selector", &field, "-o", "jsonpath={.items[*].message}"], "")
     };
     let scheduled = crate::stage::until("each pod has its event", || {
-        let said = events("Scheduled").map_err(|e| e.to_string())?;
-        if said.matches("Successfully assigned default/").count() >= 9 { Ok(said) } else { Err(said) }
+        let printed = events("Scheduled").map_err(|e| e.to_string())?;
+        if printed.matches("Successfully assigned default/").count() >= 9 {
+            Ok(printed)
+        } else {
+            Err(printed)
+        }
     });
     assert!(scheduled.contains("best of "), "with our reasons: {scheduled}");
 
@@ -333,8 +337,9 @@ fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_
     };
     cluster.kubectl(&["apply", "-f", "-"], &big("big", "3")).unwrap();
     wait(&["wait", "--for=jsonpath={.status.conditions[0].reason}=Unschedulable", "pod/big"]);
-    let said = cluster.kubectl(&["get", "pod", "big", "-o", "jsonpath={.status.conditions[0].message}"], "");
-    assert!(said.unwrap().starts_with("0/4 nodes are available: 4 Insufficient cpu."));
+    let printed =
+        cluster.kubectl(&["get", "pod", "big", "-o", "jsonpath={.status.conditions[0].message}"], "");
+    assert!(printed.unwrap().starts_with("0/4 nodes are available: 4 Insufficient cpu."));
 
     // No node is empty, so the urgent pod must preempt others.
     apply_with_class(&cluster, URGENT);
@@ -380,28 +385,28 @@ fn written(cluster: &Cluster) -> BTreeSet<(String, String)> {
 
 fn cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_says() {
     let (_folder, mut cluster) = cluster();
-    cluster.start_part(Part::Scheduler).unwrap();
+    cluster.start_part(KubernetesComponent::Scheduler).unwrap();
     // These nodes have three and four cores.
     cluster.add_nodes(&nodes()[1..3]).unwrap();
     let kubeconfig = cluster.kubeconfig();
-    let shape = Shape { clusters: 1, nodes: 2, lease: Lease::Ends };
+    let shape = FleetShape { clusters: 1, nodes: 2, lease: Lease::Short };
     let fleet = Fleet::start_placed(shape, false, |local| local.run_pods("edge-1", &kubeconfig)).unwrap();
     // Pods placed before the observer starts are not counted, so wait for it.
     fleet
         .until("the observer looks", |fleet| {
-            let said = fleet.codeco(&["report", "shadow"]).map_err(|e| e.to_string())?;
-            if said.starts_with("Cluster edge-1 (observe)") { Ok(()) } else { Err(said) }
+            let printed = fleet.codeco(&["report", "shadow"]).map_err(|e| e.to_string())?;
+            if printed.starts_with("Cluster edge-1 (observe)") { Ok(()) } else { Err(printed) }
         })
         .unwrap();
     cluster.kubectl(&["apply", "-f", "-"], &crowds()).unwrap();
     let wait = |arguments: &[&str]| cluster.kubectl(&[arguments, &["--timeout=60s"]].concat(), "").unwrap();
     wait(&["rollout", "status", "deployment/theirs"]);
 
-    let said = fleet.until("the report names what others have placed", |fleet| {
+    let printed = fleet.until("the report names what others have placed", |fleet| {
         let said = fleet.codeco(&["report", "shadow"]).map_err(|e| e.to_string())?;
         if said.contains("\n3 pods placed by others") { Ok(said) } else { Err(said) }
     });
-    assert!(said.unwrap().starts_with("Cluster edge-1 (observe)"));
+    assert!(printed.unwrap().starts_with("Cluster edge-1 (observe)"));
     wait(&["wait", "--for=jsonpath={.status.nodes}=2/2", "edgecluster/edge-1"]);
     let own = |verb: &str, resource: &str| (verb.to_owned(), resource.to_owned());
     let objects = [own("create", "edgeclusters"), own("patch", "edgeclusters"), own("create", "leases")];

@@ -19,12 +19,12 @@ pub(crate) const STORIES: &[Story] =
 const STEP_MS: &str = "240";
 
 /// A noisy wave with a period of sixteen steps: CPU around `middle`, memory around a third.
-fn wave(middle: f64, reach: f64) -> String {
+fn wave(middle: f64, amplitude: f64) -> String {
     let mut rng = fastrand::Rng::with_seed(9);
     let mut line = |step: u32| {
         let turn = (f64::from(step) / 16.0 * std::f64::consts::TAU).sin();
         let mut noise = || 0.04 * (rng.f64() - 0.5);
-        format!("{:.3} {:.3}\n", middle + reach * turn + noise(), 0.33 + 0.1 * turn + noise())
+        format!("{:.3} {:.3}\n", middle + amplitude * turn + noise(), 0.33 + 0.1 * turn + noise())
     };
     (0..16 * 31).map(&mut line).collect()
 }
@@ -117,11 +117,11 @@ fn advice(candidate: &Value) -> Option<&Value> {
 fn heuristic(decision: &Value) -> Vec<(String, String)> {
     let candidates = decision["candidates"].as_array().unwrap();
     assert!(candidates.iter().all(|candidate| advice(candidate).is_none()), "{decision:#}");
-    let told = candidates.iter().map(|candidate| {
+    let scored = candidates.iter().map(|candidate| {
         let scores = format!("{} {}", candidate["total"], candidate["parts"]);
         (candidate["name"].as_str().unwrap().to_owned(), scores)
     });
-    told.collect()
+    scored.collect()
 }
 
 fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_back_on_nonsense() {
@@ -152,8 +152,8 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     println!("active: {active}");
     until("the event of it", || {
         let events = stage.list(&["get", "events"]);
-        let told = events.iter().any(|event| event["reason"] == "ModelActive");
-        if told { Ok(()) } else { Err(format!("{events:#?}")) }
+        let has_event = events.iter().any(|event| event["reason"] == "ModelActive");
+        if has_event { Ok(()) } else { Err(format!("{events:#?}")) }
     });
     let loss = |name: &str| {
         let losses = active["losses"].as_array().unwrap();
@@ -193,11 +193,13 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     let alone = alone.unwrap()["name"].as_str().unwrap();
     assert!(alone.ends_with("node-1"), "{advised:#}");
     assert!(!advised["chosen"].as_str().unwrap().ends_with("node-1"), "{advised:#}");
-    let told = stage.run(&["explain", "app/advised", "-o", "wide"]).ok();
-    println!("{told}");
+    let explanation = stage.run(&["explain", "app/advised", "-o", "wide"]).ok();
+    println!("{explanation}");
     assert!(
-        told.contains("advice") && told.contains("load-forecast/") && told.contains(", active"),
-        "{told}"
+        explanation.contains("advice")
+            && explanation.contains("load-forecast/")
+            && explanation.contains(", active"),
+        "{explanation}"
     );
 
     // Without the hub, a dead node's replica is placed again using the last model.
@@ -207,10 +209,11 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     stage.fleet.kill(Some(at));
     // The current lead logs the decision. If the dead node was the lead, its successor uses its own stored
     // model.
-    let books: Vec<_> = stage.fleet.agents().iter().map(|a| a.state.join("decisions.jsonl")).collect();
+    let decision_logs: Vec<_> =
+        stage.fleet.agents().iter().map(|a| a.state.join("decisions.jsonl")).collect();
     let before = advised["at"].as_u64().unwrap();
     let alone = until("a decision without hub", || {
-        let texts = books.iter().map(|book| std::fs::read_to_string(book).unwrap_or_default());
+        let texts = decision_logs.iter().map(|book| std::fs::read_to_string(book).unwrap_or_default());
         let decisions: Vec<Value> = texts
             .flat_map(|text| {
                 text.lines().map(|line| serde_json::from_str(line).unwrap_or_default()).collect::<Vec<_>>()

@@ -3,7 +3,7 @@
 //! failure timeout.
 
 use codeco_protocol::api::{ClusterView, EventView};
-use codeco_tests::{Fleet, Lease, Shape, Watch, app, never, until};
+use codeco_tests::{Fleet, FleetShape, Lease, Watch, app, never, until};
 use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -17,14 +17,14 @@ fn nodes(fleet: &Fleet) -> Vec<String> {
 }
 
 /// Messages of the events about node-3 with the given reason.
-fn told(fleet: &Fleet, reason: &str) -> Vec<String> {
+fn event_messages(fleet: &Fleet, reason: &str) -> Vec<String> {
     let events: Vec<EventView> = fleet.get("events").unwrap();
     let of_it = |event: &&EventView| event.reason == reason && event.object.name.ends_with("node-3");
     events.iter().filter(of_it).map(|event| event.message.clone()).collect()
 }
 
 fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
-    let mut fleet = Fleet::start(Shape { clusters: 1, nodes: 3, lease: Lease::Ends }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }).unwrap();
     let file = fleet.write_manifest("alpha", &app("alpha", 3, 3)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     let wanted = [("alpha".to_owned(), 6)];
@@ -38,11 +38,11 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
     wait_for_its_end(&mut fleet);
     fleet
         .until("others to know that it is gone", |fleet| {
-            let told = told(fleet, "MemberChanged");
-            if told.iter().any(|said| said.starts_with("is left")) {
+            let messages = event_messages(fleet, "MemberChanged");
+            if messages.iter().any(|said| said.starts_with("is left")) {
                 Ok(())
             } else {
-                Err(format!("{told:?}"))
+                Err(format!("{messages:?}"))
             }
         })
         .unwrap();
@@ -50,7 +50,7 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
     fleet.local.start_agent(LAST).unwrap();
     fleet.local.wait_agent(LAST).unwrap();
     fleet.settle(&wanted).unwrap();
-    assert_eq!(told(&fleet, "NodeForgotten"), Vec::<String>::new());
+    assert_eq!(event_messages(&fleet, "NodeForgotten"), Vec::<String>::new());
 
     // Leaving permanently is allowed only after the node is drained.
     let refused = fleet.codeco(&["node", "leave", "edge-1/node-3"]).unwrap_err().to_string();
@@ -60,13 +60,15 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
     );
     assert!(fleet.local.reap().is_empty(), "nothing was changed");
     fleet.codeco(&["drain", "edge-1/node-3"]).unwrap();
-    let said = fleet.codeco(&["node", "leave", "edge-1/node-3"]).unwrap();
-    assert_eq!(said, "node/edge-1/node-3 left\n");
+    let printed = fleet.codeco(&["node", "leave", "edge-1/node-3"]).unwrap();
+    assert_eq!(printed, "node/edge-1/node-3 left\n");
     wait_for_its_end(&mut fleet);
     assert_eq!(nodes(&fleet), ["node-1", "node-2"]);
-    assert!(!told(&fleet, "NodeForgotten").is_empty());
-    let dead: Vec<String> =
-        told(&fleet, "MemberChanged").into_iter().filter(|said| said.starts_with("is dead")).collect();
+    assert!(!event_messages(&fleet, "NodeForgotten").is_empty());
+    let dead: Vec<String> = event_messages(&fleet, "MemberChanged")
+        .into_iter()
+        .filter(|said| said.starts_with("is dead"))
+        .collect();
     assert_eq!(dead, Vec::<String>::new(), "who says good-bye is never missed");
     fleet.settle(&wanted).unwrap();
     // At most two voters are left, so the lead may not leave: the cluster could never elect another.

@@ -54,11 +54,11 @@ fn version_whose_probe_fails_replaces_nothing_and_commands_wait_for_what_they_or
     assert_eq!(first.len(), 3);
 
     until("the reason to be told", || {
-        let said = stage.run_with(&[&apply[..], &["--timeout", "2s"]].concat(), &bad).failed(7);
-        if said.contains("its readinessProbe fails: test ended with exit status: 1") {
+        let printed = stage.run_with(&[&apply[..], &["--timeout", "2s"]].concat(), &bad).failed(7);
+        if printed.contains("its readinessProbe fails: test ended with exit status: 1") {
             Ok(())
         } else {
-            Err(said)
+            Err(printed)
         }
     });
     assert_eq!(serving(&stage), first, "every healthy copy runs on");

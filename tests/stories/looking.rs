@@ -125,7 +125,7 @@ fn blocked_port_is_found(stage: &Stage) {
     // Block incoming UDP at the hub; its API keeps answering.
     stage.run(&["fault", "partition", "hub", "--only", "inbound", "--for", "10m"]).ok();
     let hub = format!("hub {}", stage.udp("hub"));
-    let said = until("doctor to find the blocked port", || {
+    let printed = until("doctor to find the blocked port", || {
         let ran = stage.run(&["doctor"]);
         let found = |line: &str| {
             line.starts_with("FAILED")
@@ -135,7 +135,7 @@ fn blocked_port_is_found(stage: &Stage) {
         };
         if ran.code == 1 && ran.stdout.lines().any(found) { Ok(ran.stdout) } else { Err(ran.stdout) }
     });
-    assert!(said.contains("next: here hub") && said.contains("allow UDP to"), "{said}");
+    assert!(printed.contains("next: here hub") && printed.contains("allow UDP to"), "{printed}");
     stage.run(&["fault", "heal", "hub"]).ok();
     until("all to be well again", || {
         let ran = stage.run(&["doctor"]);
@@ -152,14 +152,14 @@ fn dead_member_is_down(stage: &Stage) {
         let Some(down) = link(&links, "edge-2/node-1", "edge-2/node-2") else {
             return Err(format!("{links:#?}"));
         };
-        let told = down["status"] == "Down" && down["rttUs"].is_null();
-        if told { Ok(()) } else { Err(format!("{down:#}")) }
+        let is_down = down["status"] == "Down" && down["rttUs"].is_null();
+        if is_down { Ok(()) } else { Err(format!("{down:#}")) }
     });
     let ran = stage.run(&["doctor", "--cluster", "edge-2", "-o", "json"]);
-    let said = ran.stdout.clone();
+    let printed = ran.stdout.clone();
     assert!(
-        ran.code == 1 && said.contains("edge-2/node-2"),
-        "a member that does not answer is a finding: {said}"
+        ran.code == 1 && printed.contains("edge-2/node-2"),
+        "a member that does not answer is a finding: {printed}"
     );
 }
 
@@ -176,12 +176,12 @@ fn dead_member_is_forgotten(stage: &Stage) {
         let cluster = stage.list(&["get", "clusters", "--cluster", "edge-2"]);
         let links = links(stage, &["--cluster", "edge-2"]);
         let of_it = |link: &&Value| link["to"] == "edge-2/node-2" || link["from"] == "edge-2/node-2";
-        let told: Vec<&Value> = links.iter().filter(of_it).collect();
+        let its_links: Vec<&Value> = links.iter().filter(of_it).collect();
         let gone = nodes() == ["node-1"]
             && cluster[0]["nodes"] == 1
             && cluster[0]["status"] == "Ready"
-            && told.is_empty();
-        if gone { Ok(()) } else { Err(format!("{:?} {cluster:#?} {told:#?}", nodes())) }
+            && its_links.is_empty();
+        if gone { Ok(()) } else { Err(format!("{:?} {cluster:#?} {its_links:#?}", nodes())) }
     });
     stage.event("edge-2/node-1", "NodeForgotten", "edge-2/node-2", 1);
     stage.run(&["node", "forget", "edge-2/node-2"]).failed(3);

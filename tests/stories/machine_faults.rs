@@ -11,10 +11,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::{ClusterView, EventView, NodeStatus};
-use codeco_tests::accounts::{audit, continued};
+use codeco_tests::accounts::{audit, lost_records};
 use codeco_tests::{
-    Books, FENCED, Fleet, Lease, Shape, Trouble, Watch, WorkloadProcess, app, is_alive, is_stopped,
-    mentioning, never, until, workloads,
+    FENCED, Fleet, FleetJournals, FleetShape, Lease, TestError, Watch, WorkloadProcess, app, is_alive,
+    is_stopped, mentioning, never, until, workloads,
 };
 use codeco_tests::{NETWORKS, Story, story};
 use rustix::process::{Pid, Signal, kill_process};
@@ -27,7 +27,7 @@ pub(crate) const STORIES: &[Story] = &[
         .needs(&NETWORKS),
 ];
 
-const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
+const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
 /// Replicas of each kind.
 const EACH: u32 = 6;
 /// Duration of a pause: many leases long.
@@ -47,10 +47,10 @@ fn is_fenced(process: &WorkloadProcess) -> bool {
 
 /// A settled fleet and the node to be faulted, which is not the lead and runs both fenced and autonomous
 /// replicas.
-struct Scene {
+struct FaultScene {
     fleet: Fleet,
     watch: Watch,
-    books: Books,
+    books: FleetJournals,
     at: usize,
     name: String,
     /// The workload processes on that node, and on all others.
@@ -58,7 +58,7 @@ struct Scene {
     elsewhere: Vec<WorkloadProcess>,
 }
 
-impl Scene {
+impl FaultScene {
     /// Applies the application and picks the node `which`, or any suitable node.
     fn new(fleet: Fleet, which: Option<usize>) -> Self {
         let lead = fleet
@@ -127,7 +127,7 @@ impl Scene {
     }
 
     /// Asserts that the node's autonomous replicas still have their original processes.
-    fn free_run_on(&self) {
+    fn assert_autonomous_alive(&self) {
         for process in self.of_kind(false) {
             assert!(is_alive(process), "{process:?} of {} was ended", self.name);
         }
@@ -135,7 +135,7 @@ impl Scene {
 
     /// Waits until all the node's replicas are ready elsewhere. Returns the processes by replica.
     fn replaced(&self) -> BTreeMap<String, WorkloadProcess> {
-        let look = |fleet: &Fleet| {
+        let poll = |fleet: &Fleet| {
             let rows = fleet.replicas().map_err(|e| e.to_string())?;
             let well: BTreeSet<String> = rows
                 .iter()
@@ -147,14 +147,14 @@ impl Scene {
                 self.here.iter().map(short).filter(|replica| !well.contains(replica)).collect();
             if lacking.is_empty() { Ok(()) } else { Err(format!("not yet elsewhere: {lacking:?}")) }
         };
-        self.fleet.until("all that it ran is ready elsewhere", look).unwrap();
+        self.fleet.until("all that it ran is ready elsewhere", poll).unwrap();
         let own = &self.here[0].guard;
         let all = workloads(|mark| mark != own && self.books.node_of(mark).is_some());
         all.into_iter().map(|process| (process.replica.clone(), process)).collect()
     }
 
     /// Asserts that the processes on the other nodes are still alive.
-    fn others_run_on(&self) {
+    fn assert_others_alive(&self) {
         for process in &self.elsewhere {
             assert!(
                 is_alive(process),
@@ -166,7 +166,7 @@ impl Scene {
     }
 
     /// Waits until the node is ready again, each replica runs once, and the journals match the processes.
-    fn well_again(&self) -> Books {
+    fn await_recovery(&self) -> FleetJournals {
         let ready = |fleet: &Fleet| {
             let nodes = fleet.nodes().map_err(|e| e.to_string())?;
             let node = nodes.iter().find(|node| node.name.as_str() == self.name && node.ready);
@@ -177,23 +177,23 @@ impl Scene {
         };
         self.fleet.until("the node is ready again", ready).unwrap();
         let books = self.fleet.settle(&wanted()).unwrap();
-        self.others_run_on();
+        self.assert_others_alive();
         // The fleet must accept new work as before, and leave no stray process on the node.
         let file = self.fleet.write_manifest("beta", &app("beta", 3, 3)).unwrap();
         self.fleet.codeco(&["apply", "-f", &file]).unwrap();
         let with_beta = [wanted(), vec![("beta".to_owned(), 6)]].concat();
-        Trouble::unless_empty(continued(&books, &self.fleet.settle(&with_beta).unwrap())).unwrap();
+        TestError::unless_empty(lost_records(&books, &self.fleet.settle(&with_beta).unwrap())).unwrap();
         books
     }
 
     /// Runs the final checks. All earlier journal records must still exist, except those of the node `lost`.
     fn end(mut self, lost: Option<&str>) {
         let (books, found) = audit(self.fleet.state()).unwrap();
-        Trouble::unless_empty(found).unwrap();
+        TestError::unless_empty(found).unwrap();
         if let Some(lost) = lost {
             self.books.ledgers.retain(|node, _| !node.ends_with(lost));
         }
-        Trouble::unless_empty(continued(&self.books, &books)).unwrap();
+        TestError::unless_empty(lost_records(&self.books, &books)).unwrap();
         let watched = self.watch.end();
         assert!(watched.seen > 0, "a watch that sees nothing proves nothing");
         never("two copies of what may run once", &watched.doubles);
@@ -207,25 +207,25 @@ fn rest_of_the_pause(began: Instant) {
 }
 
 fn agent_paused_for_many_leases_its_guard_ends_what_needs_one_and_it_takes_part_again() {
-    let scene = Scene::new(Fleet::start(SHAPE).unwrap(), None);
+    let scene = FaultScene::new(Fleet::start(SHAPE).unwrap(), None);
     let began = Instant::now();
     signal(scene.agent(), Signal::STOP);
     scene.fenced_have_ended();
-    scene.free_run_on();
+    scene.assert_autonomous_alive();
     scene.replaced();
     rest_of_the_pause(began);
     scene.fenced_have_ended();
-    scene.free_run_on();
-    scene.others_run_on();
+    scene.assert_autonomous_alive();
+    scene.assert_others_alive();
     signal(scene.agent(), Signal::CONT);
-    scene.well_again();
+    scene.await_recovery();
     scene.end(None);
 }
 
 /// A fully paused machine cannot stop its workloads, which is why fencing tokens exist. After it wakes, they
 /// may run briefly under the lower token, until the guard notices that the lease has expired.
 fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_not_run() {
-    let mut scene = Scene::new(Fleet::start(SHAPE).unwrap(), None);
+    let mut scene = FaultScene::new(Fleet::start(SHAPE).unwrap(), None);
     let began = Instant::now();
     let own = scene.here[0].guard.clone();
     let mut paused: Vec<u32> = std::iter::once(scene.agent()).chain(scene.guards()).collect();
@@ -245,7 +245,7 @@ fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_n
     }
     let successors = scene.replaced();
     rest_of_the_pause(began);
-    scene.others_run_on();
+    scene.assert_others_alive();
     for old in scene.of_kind(true) {
         assert!(is_alive(old), "a stopped guard ends nothing: {old:?}");
         let new = &successors[&old.replica];
@@ -265,7 +265,7 @@ fn machine_paused_for_many_leases_wakes_with_lower_tokens_and_ends_what_it_may_n
     scene.fenced_have_ended();
     println!("what needed a lease had ended {:?} after the machine woke", woken.elapsed());
     drop(std::mem::replace(&mut scene.watch, Watch::start(scene.fleet.state())));
-    scene.well_again();
+    scene.await_recovery();
     scene.end(None);
 }
 
@@ -275,7 +275,7 @@ fn number(token: &str) -> Vec<u64> {
 }
 
 fn node_that_lost_its_disk_joins_as_another_and_promises_nothing_that_the_lost_one_had_promised() {
-    let mut scene = Scene::new(Fleet::start(SHAPE).unwrap(), None);
+    let mut scene = FaultScene::new(Fleet::start(SHAPE).unwrap(), None);
     let guards = scene.guards();
     scene.fleet.local.kill(Some(scene.at));
     // The machine is switched off, so none of its processes survives.
@@ -289,8 +289,8 @@ fn node_that_lost_its_disk_joins_as_another_and_promises_nothing_that_the_lost_o
     fs::remove_dir_all(&state).unwrap();
     scene.fleet.local.start_agent(scene.at).unwrap();
     scene.fleet.local.wait_agent(scene.at).unwrap();
-    let books = scene.well_again();
-    let of = |books: &Books| {
+    let books = scene.await_recovery();
+    let of = |books: &FleetJournals| {
         let (_, book) = books.ledgers.iter().find(|(node, _)| node.ends_with(&scene.name)).unwrap();
         book.committed()
     };
@@ -348,39 +348,39 @@ impl Drop for Wire {
 
 fn ip(arguments: &[&str]) {
     let output = Command::new("ip").args(arguments).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "ip {}: {said}", arguments.join(" "));
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "ip {}: {printed}", arguments.join(" "));
 }
 
 fn node_whose_interface_is_down_keeps_what_may_run_alone_says_so_and_takes_part_again() {
     let wire = Wire::new();
     let last = 2;
     let fleet = Fleet::start_placed(SHAPE, false, |local| {
-        local.host_at(wire.outside);
-        local.place_agent(last, wire.launcher(), wire.inside);
+        local.set_host(wire.outside);
+        local.set_agent_launcher(last, wire.launcher(), wire.inside);
     });
-    let scene = Scene::new(fleet.unwrap(), Some(last));
+    let scene = FaultScene::new(fleet.unwrap(), Some(last));
     let agent = scene.agent();
     wire.set("down");
     scene.fenced_have_ended();
-    scene.free_run_on();
+    scene.assert_autonomous_alive();
     scene.replaced();
-    scene.free_run_on();
-    scene.others_run_on();
+    scene.assert_autonomous_alive();
+    scene.assert_others_alive();
     assert_eq!(scene.agent(), agent);
     wire.set("up");
-    scene.well_again();
+    scene.await_recovery();
     assert!(
         mentioning(&scene.fleet.local.agents()[last].state.display().to_string())
             .iter()
             .any(|p| p.0 == agent)
     );
-    let told = scene.fleet.until("it tells that it was cut off", |fleet| {
+    let cut_off = scene.fleet.until("it tells that it was cut off", |fleet| {
         let events: Vec<EventView> = fleet.get("events").map_err(|e| e.to_string())?;
         let of_it = |event: &&EventView| event.member.ends_with(&scene.name) && event.reason == "CutOff";
-        let told: Vec<String> = events.iter().filter(of_it).map(|event| event.message.clone()).collect();
-        if told.is_empty() { Err(format!("{} other events", events.len())) } else { Ok(told) }
+        let messages: Vec<String> = events.iter().filter(of_it).map(|event| event.message.clone()).collect();
+        if messages.is_empty() { Err(format!("{} other events", events.len())) } else { Ok(messages) }
     });
-    assert!(told.unwrap().iter().any(|said| said.contains("hears no other member")));
+    assert!(cut_off.unwrap().iter().any(|said| said.contains("hears no other member")));
     scene.end(None);
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use codeco_console::local;
-use codeco_tests::{Fleet, Lease, Shape};
+use codeco_tests::{Fleet, FleetShape, Lease};
 use codeco_tests::{PROMETHEUS, Story, story};
 use serde_json::Value;
 
@@ -31,8 +31,8 @@ fn promtool(arguments: &[&str], stdin: &str) {
         .unwrap();
     child.stdin.take().unwrap().write_all(stdin.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said);
+    let printed = [output.stdout, output.stderr].concat();
+    let said = String::from_utf8_lossy(&printed);
     assert!(output.status.success(), "promtool {arguments:?}: {said}\n{stdin}");
 }
 
@@ -114,9 +114,9 @@ impl Drop for Prometheus {
 }
 
 fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
-    let shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
+    let shape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
     let mut fleet = Fleet::start_placed(shape, false, |local| {
-        (0..3).for_each(|at| local.tell_agent(at, ["--energy-ms", "200"]));
+        (0..3).for_each(|at| local.add_agent_args(at, ["--energy-ms", "200"]));
     })
     .unwrap();
     let agents = fleet.local.agents().iter().map(local::LocalAgent::http);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::api::{EventView, ReplicaView};
-use codeco_tests::{Books, Fleet, Lease, Shape, Watch, app, never, workloads};
+use codeco_tests::{Fleet, FleetJournals, FleetShape, Lease, Watch, app, never, workloads};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
@@ -39,7 +39,7 @@ fn settled(fleet: &Fleet, what: &str, wanted: usize) -> Places {
 
 /// Processes of a service, on all nodes.
 fn processes(fleet: &Fleet, service: &str) -> Vec<(String, u32)> {
-    let books = Books::read(fleet.state()).unwrap();
+    let books = FleetJournals::read(fleet.state()).unwrap();
     let ours = workloads(|mark| books.node_of(mark).is_some());
     let of_service = ours.iter().filter(|process| process.replica.contains(service));
     let mut found: Vec<(String, u32)> = of_service
@@ -51,7 +51,8 @@ fn processes(fleet: &Fleet, service: &str) -> Vec<(String, u32)> {
 }
 
 fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_take_it() {
-    let mut fleet = Fleet::start_with(Shape { clusters: 2, nodes: 1, lease: Lease::Ends }, true).unwrap();
+    let mut fleet =
+        Fleet::start_with(FleetShape { clusters: 2, nodes: 1, lease: Lease::Short }, true).unwrap();
     let mut manifest = app("cut", 2, 2);
     let lost_after = format!("lostAfter: {}s", 2 * fleet.lease().as_secs());
     manifest = manifest.replace("partitionPolicy: fence", &format!("partitionPolicy: fence, {lost_after}"));
@@ -122,7 +123,7 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
     }
     let watched = watch.end();
     never("two copies of what may run once", &watched.doubles);
-    assert!(watched.looks > 0 && watched.seen > 0, "{watched:?}");
+    assert!(watched.scans > 0 && watched.seen > 0, "{watched:?}");
     let events: Vec<EventView> = fleet.get("events").unwrap();
     let first = |reason: &str| {
         let found = events.iter().filter(|event| event.reason == reason);

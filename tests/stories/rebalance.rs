@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_tests::history::{app, extremes, history};
-use codeco_tests::{Fleet, Lease, Shape};
+use codeco_tests::{Fleet, FleetShape, Lease};
 use codeco_tests::{Story, story};
 use serde_json::Value;
 
@@ -24,8 +24,8 @@ fn counts(fleet: &Fleet) -> BTreeMap<String, u32> {
 }
 
 fn rebalance(fleet: &Fleet, further: &[&str]) -> Value {
-    let told = fleet.codeco(&[&["rebalance", "edge-1", "-o", "json"], further].concat()).unwrap();
-    serde_json::from_str::<Value>(&told).unwrap()[0].clone()
+    let json = fleet.codeco(&[&["rebalance", "edge-1", "-o", "json"], further].concat()).unwrap();
+    serde_json::from_str::<Value>(&json).unwrap()[0].clone()
 }
 
 fn sum(of: &Value, field: &str) -> f64 {
@@ -33,11 +33,11 @@ fn sum(of: &Value, field: &str) -> f64 {
 }
 
 /// Crowds six replicas on the first of three nodes, then uncordons the other two.
-fn crowded(fleet: &Fleet, told: &std::path::Path) {
+fn crowded(fleet: &Fleet, history_file: &std::path::Path) {
     for node in ["edge-1/node-2", "edge-1/node-3"] {
         fleet.codeco(&["cordon", node]).unwrap();
     }
-    let file = fleet.write_manifest("crowded", &app(told, 1)).unwrap();
+    let file = fleet.write_manifest("crowded", &app(history_file, 1)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
     assert_eq!(counts(fleet), [("node-1".to_owned(), 6)].into());
@@ -47,9 +47,9 @@ fn crowded(fleet: &Fleet, told: &std::path::Path) {
 }
 
 fn crowded_replicas_spread_without_being_missed_and_the_numbers_add_up() {
-    let fleet = Fleet::start(Shape { clusters: 1, nodes: 3, lease: Lease::Ends }).unwrap();
-    let told = fleet.state().join("history");
-    crowded(&fleet, &told);
+    let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }).unwrap();
+    let history_file = fleet.state().join("history");
+    crowded(&fleet, &history_file);
 
     let plan = fleet
         .until("the lead to know that both other nodes are open again", |fleet| {
@@ -80,7 +80,7 @@ fn crowded_replicas_spread_without_being_missed_and_the_numbers_add_up() {
         })
         .unwrap();
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
-    let lines = history(&told).unwrap();
+    let lines = history(&history_file).unwrap();
     assert_eq!(extremes(&lines, "single"), (3, 1), "what may run once only stays: {lines:#?}");
     assert_eq!(extremes(&lines, "free").0, 3, "each serves until its next copy does: {lines:#?}");
     let again = rebalance(&fleet, &[]);
@@ -107,10 +107,10 @@ spec:
 
 fn what_fits_nowhere_gets_room_because_others_move() {
     // Two nodes of four cores; the small application takes two cores on each.
-    let fleet = Fleet::start(Shape { clusters: 1, nodes: 2, lease: Lease::Ends }).unwrap();
+    let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 2, lease: Lease::Short }).unwrap();
     let apply = |name: &str, replicas, cpu| {
         let file = fleet.write_manifest(name, &sleeper(name, replicas, cpu)).unwrap();
-        fleet.begin(&["apply", "-f", &file]).unwrap().wait_with_output().unwrap();
+        fleet.spawn_codeco(&["apply", "-f", &file]).unwrap().wait_with_output().unwrap();
     };
     apply("small", 4, 1);
     fleet.settle(&[("small".to_owned(), 4)]).unwrap();
@@ -122,12 +122,12 @@ fn what_fits_nowhere_gets_room_because_others_move() {
 }
 
 fn what_fits_nowhere_even_then_gets_the_room_of_a_lower_class() {
-    let fleet = Fleet::start(Shape { clusters: 1, nodes: 1, lease: Lease::Ends }).unwrap();
+    let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 1, lease: Lease::Short }).unwrap();
     let apply = |name: &str, class: &str, cpu| {
         let text = sleeper(name, 1, cpu)
             .replace("spec:\n  codeco", &format!("spec:\n  qosClass: {class}\n  codeco"));
         let file = fleet.write_manifest(name, &text).unwrap();
-        fleet.begin(&["apply", "-f", &file]).unwrap().wait_with_output().unwrap();
+        fleet.spawn_codeco(&["apply", "-f", &file]).unwrap().wait_with_output().unwrap();
     };
     apply("low", "BestEffort", 3);
     fleet.settle(&[("low".to_owned(), 1)]).unwrap();
@@ -145,12 +145,13 @@ fn what_fits_nowhere_even_then_gets_the_room_of_a_lower_class() {
 
 fn cluster_spreads_what_is_crowded_of_its_own_accord_and_says_why() {
     let own_accord = ["--rebalance-ms", "300", "--moves-per-hour", "100000"];
-    let fleet = Fleet::start_placed(Shape { clusters: 1, nodes: 3, lease: Lease::Ends }, false, |local| {
-        (0..3).for_each(|at| local.tell_agent(at, own_accord));
-    })
-    .unwrap();
-    let told = fleet.state().join("history");
-    crowded(&fleet, &told);
+    let fleet =
+        Fleet::start_placed(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }, false, |local| {
+            (0..3).for_each(|at| local.add_agent_args(at, own_accord));
+        })
+        .unwrap();
+    let history_file = fleet.state().join("history");
+    crowded(&fleet, &history_file);
     fleet
         .until("replicas to be spread", |fleet| {
             let counts = counts(fleet);
@@ -158,7 +159,7 @@ fn cluster_spreads_what_is_crowded_of_its_own_accord_and_says_why() {
         })
         .unwrap();
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
-    let lines = history(&told).unwrap();
+    let lines = history(&history_file).unwrap();
     assert_eq!(extremes(&lines, "single"), (3, 1), "what may run once only stays: {lines:#?}");
     assert_eq!(extremes(&lines, "free").0, 3, "each serves until its next copy does: {lines:#?}");
     let events = fleet.codeco(&["get", "events", "-o", "json"]).unwrap();

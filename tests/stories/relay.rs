@@ -130,7 +130,7 @@ impl Fleet {
     }
 
     /// Runs `codeco` in a namespace, against the API of the member there.
-    fn ask(&self, space: &str, server: &str, arguments: &[&str]) -> Output {
+    fn codeco_in(&self, space: &str, server: &str, arguments: &[&str]) -> Output {
         let access: AdminAccess =
             serde_json::from_slice(&std::fs::read(self.path("hub").join(ADMIN_FILE)).unwrap()).unwrap();
         // For an agent, list it as a fleet member and point the hub's address at a closed port.
@@ -147,7 +147,7 @@ impl Fleet {
     }
 
     fn codeco(&self, arguments: &[&str]) -> Result<String, String> {
-        let output = self.ask("hub", "https://127.0.0.1:7443", arguments);
+        let output = self.codeco_in("hub", "https://127.0.0.1:7443", arguments);
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
@@ -171,7 +171,7 @@ impl Fleet {
     }
 
     /// Waits until a sample is within these bounds.
-    fn counts(&self, space: &str, http: u16, sample: &str, bounds: impl RangeBounds<f64>) {
+    fn await_metric(&self, space: &str, http: u16, sample: &str, bounds: impl RangeBounds<f64>) {
         self.until(sample, || {
             let value = self.metric(space, http, sample)?;
             if bounds.contains(&value) { Ok(()) } else { Err(value.to_string()) }
@@ -262,31 +262,32 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
 
     let table = fleet.codeco(&["get", "links"]).unwrap();
     assert!(table.contains("measured via hub"), "{table}");
-    let doctor: DoctorView =
-        serde_json::from_slice(&fleet.ask("hub", "https://127.0.0.1:7443", &["doctor", "-o", "json"]).stdout)
-            .unwrap();
+    let doctor: DoctorView = serde_json::from_slice(
+        &fleet.codeco_in("hub", "https://127.0.0.1:7443", &["doctor", "-o", "json"]).stdout,
+    )
+    .unwrap();
     let of_a = doctor.checks.iter().find(|check| check.member == "west/a" && check.check == "relays");
     let of_a = of_a.unwrap_or_else(|| panic!("{:#?}", doctor.checks));
     assert_eq!(of_a.verdict, Verdict::Ok, "{of_a:?}");
     assert!(of_a.found.contains("west/b via hub"), "{of_a:?}");
 
     // The hub forwards packets, but is an endpoint only of its own three connections.
-    fleet.counts("hub", 7301, "codeco_relay_packets_total{result=\"forwarded\"}", 51.0..);
-    fleet.counts("hub", 7301, "codeco_links", 3.0..=3.0);
-    fleet.counts("0", 7401, "codeco_links_relayed", 2.0..);
-    let explained = fleet.ask("0", "https://127.0.0.1:7402", &["explain", "app/none"]);
-    let said = String::from_utf8_lossy(&explained.stderr).into_owned();
-    assert!(!said.contains("can only dial out"), "{said}");
+    fleet.await_metric("hub", 7301, "codeco_relay_packets_total{result=\"forwarded\"}", 51.0..);
+    fleet.await_metric("hub", 7301, "codeco_links", 3.0..=3.0);
+    fleet.await_metric("0", 7401, "codeco_links_relayed", 2.0..);
+    let explained = fleet.codeco_in("0", "https://127.0.0.1:7402", &["explain", "app/none"]);
+    let printed = String::from_utf8_lossy(&explained.stderr).into_owned();
+    assert!(!printed.contains("can only dial out"), "{printed}");
 
     // Without the hub there is no relay between the sites.
     fleet.processes[0].kill().unwrap();
     fleet.processes[0].wait().unwrap();
-    let said = fleet.until("a says what it reaches", || {
-        let explained = fleet.ask("0", "https://127.0.0.1:7402", &["explain", "app/none"]);
-        let said = String::from_utf8_lossy(&explained.stderr).into_owned();
-        if said.contains("reaches just its own cluster west;") { Ok(said) } else { Err(said) }
+    let printed = fleet.until("a says what it reaches", || {
+        let explained = fleet.codeco_in("0", "https://127.0.0.1:7402", &["explain", "app/none"]);
+        let printed = String::from_utf8_lossy(&explained.stderr).into_owned();
+        if printed.contains("reaches just its own cluster west;") { Ok(printed) } else { Err(printed) }
     });
-    assert!(said.contains("--relay"), "{said}");
+    assert!(printed.contains("--relay"), "{printed}");
 
     // After a restart with its old state, the hub relays again and the members reconnect.
     fleet.begin("hub", "hub", &["hub", "--listen", "0.0.0.0:7300"], None);
@@ -301,7 +302,7 @@ fn way_that_opens_later_is_used_instead_of_the_relay() {
     let link = fleet.until("members of one cluster are linked", || fleet.link("west/a", "west/b"));
     assert_eq!(link.via.as_deref(), Some("hub"));
     let relayed = "codeco_relay_packets_total{result=\"sent\"}";
-    fleet.counts("0", 7401, relayed, 11.0..);
+    fleet.await_metric("0", 7401, relayed, 11.0..);
 
     fleet.sites.forward(true).unwrap();
     // A direct connection is tried after one minute, and again two minutes later.

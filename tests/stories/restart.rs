@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_tests::{Books, FENCED, Fleet, Lease, Shape, Watch, app, never};
+use codeco_tests::{FENCED, Fleet, FleetJournals, FleetShape, Lease, Watch, app, never};
 use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -25,7 +25,7 @@ struct State {
     held: BTreeMap<String, BTreeSet<String>>,
 }
 
-fn state(fleet: &Fleet, books: &Books) -> State {
+fn state(fleet: &Fleet, books: &FleetJournals) -> State {
     let apps = fleet.apps().unwrap().into_iter();
     let replicas = fleet.replicas().unwrap();
     let key = |r: &codeco_protocol::api::ReplicaView| format!("{}/{}-{}", r.app, r.service, r.index);
@@ -83,7 +83,7 @@ fn at_rest(fleet: &mut Fleet) -> State {
 }
 
 fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
-    let mut fleet = Fleet::start(Shape { clusters: 2, nodes: 2, lease: Lease::Steady }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Long }).unwrap();
     for (name, size) in [("alpha", (2, 2)), ("alpha", (3, 3)), ("beta", (1, 1))] {
         let file = fleet.write_manifest(name, &app(name, size.0, size.1)).unwrap();
         fleet.codeco(&["apply", "-f", &file]).unwrap();
@@ -144,7 +144,7 @@ fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
 /// A guard that dies under a live agent takes all the node's workloads with it. They are still promised, so
 /// the node must restart them by itself, under the same tokens.
 fn guards_killed_under_their_agents_have_their_work_run_again() {
-    let mut fleet = Fleet::start(Shape { clusters: 2, nodes: 2, lease: Lease::Steady }).unwrap();
+    let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Long }).unwrap();
     for (name, each) in [("alpha", 3), ("beta", 1)] {
         let file = fleet.write_manifest(name, &app(name, each, each)).unwrap();
         fleet.codeco(&["apply", "-f", &file]).unwrap();

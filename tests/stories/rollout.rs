@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::PlannedAction;
 use codeco_tests::history::{app, extremes, history};
-use codeco_tests::{Fleet, Lease, Shape, Watch, never};
+use codeco_tests::{Fleet, FleetShape, Lease, Watch, never};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
@@ -12,7 +12,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(application_that_fits_nowhere_is_told_why_and_what_would_make_it_fit, 4),
 ];
 
-const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Steady };
+const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Long };
 
 fn settled(fleet: &Fleet) -> BTreeMap<(String, u32), (String, String)> {
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
@@ -26,8 +26,8 @@ fn settled(fleet: &Fleet) -> BTreeMap<(String, u32), (String, String)> {
 fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_allows() {
     let mut fleet = Fleet::start(SHAPE).unwrap();
     let watch = Watch::start(fleet.state());
-    let told = fleet.state().join("history");
-    let first = fleet.write_manifest("first", &app(&told, 1)).unwrap();
+    let history_file = fleet.state().join("history");
+    let first = fleet.write_manifest("first", &app(&history_file, 1)).unwrap();
     let planned = fleet.plan(&first).unwrap();
     assert!(planned.changes);
     assert!(planned.replicas.iter().all(|r| r.action == PlannedAction::Create), "{planned:#?}");
@@ -50,7 +50,7 @@ fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_a
     );
     assert!(!fleet.plan(&first).unwrap().changes, "applied, so nothing is left to do");
 
-    let second = fleet.write_manifest("second", &app(&told, 2)).unwrap();
+    let second = fleet.write_manifest("second", &app(&history_file, 2)).unwrap();
     let planned = fleet.plan(&second).unwrap();
     assert!(
         planned.changes && planned.replicas.iter().all(|r| r.action == PlannedAction::Change),
@@ -59,7 +59,7 @@ fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_a
     fleet.codeco(&["apply", "-f", &second]).unwrap();
     fleet
         .until("every copy is of the second version", |_| {
-            let lines = history(&told).unwrap();
+            let lines = history(&history_file).unwrap();
             let new = lines
                 .iter()
                 .filter(|line| line.begins && line.version == 2)
@@ -73,14 +73,14 @@ fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_a
     let node = placed[&("free".to_owned(), 0)].1.clone();
     let name = fleet.nodes().unwrap().into_iter().find(|n| n.name.as_str() == node).unwrap();
     let name = format!("{}/{}", name.cluster, name.name);
-    let said = fleet.codeco(&["drain", &name, "--timeout", "60"]).unwrap();
-    assert!(said.trim_end().ends_with(&format!("node/{name} drained")), "{said}");
+    let printed = fleet.codeco(&["drain", &name, "--timeout", "60"]).unwrap();
+    assert!(printed.trim_end().ends_with(&format!("node/{name} drained")), "{printed}");
     let after = settled(&fleet);
     assert!(after.values().all(|(_, on)| *on != node), "{after:?}");
     fleet.codeco(&["uncordon", &name]).unwrap();
 
     never("two copies of what may run once", &watch.end().doubles);
-    let lines = history(&told).unwrap();
+    let lines = history(&history_file).unwrap();
     for service in ["single", "free"] {
         let (fewest, most) = extremes(&lines, service);
         assert!(fewest >= 2, "{service}: {fewest} of 3 at one time, the budget is 1: {lines:#?}");
@@ -114,7 +114,7 @@ fn application_that_fits_nowhere_is_told_why_and_what_would_make_it_fit() {
     assert!(reason.starts_with(expected), "{reason}");
     // Retry, because `apply` warns about a late bid instead if a cluster answers slowly.
     let warned = fleet.until("who applies it to hear why it waits", |fleet| {
-        let applied = fleet.begin(&["apply", "-f", &file]).map_err(|e| e.to_string())?;
+        let applied = fleet.spawn_codeco(&["apply", "-f", &file]).map_err(|e| e.to_string())?;
         let applied = applied.wait_with_output().map_err(|e| e.to_string())?;
         let warned = String::from_utf8_lossy(&applied.stderr).into_owned();
         let why = "no node can take it now: 3 candidates: 3 lack label disk=nvme";

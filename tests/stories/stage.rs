@@ -19,8 +19,8 @@ pub(crate) fn workspace(path: &str) -> PathBuf {
 
 /// Polls until the closure returns `Ok`; see [`codeco_tests::until`].
 #[track_caller]
-pub(crate) fn until<T>(what: &str, look: impl FnMut() -> Result<T, String>) -> T {
-    codeco_tests::until(what, look).unwrap()
+pub(crate) fn until<T>(what: &str, poll: impl FnMut() -> Result<T, String>) -> T {
+    codeco_tests::until(what, poll).unwrap()
 }
 
 /// A manifest whose services each run a shell script. A service is given as its name, its script and further
@@ -41,13 +41,13 @@ pub(crate) fn scripts(name: &str, services: &[(&str, &str, Value)], placement: &
 
 /// Exit code and output of a `codeco` command.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl Ran {
+impl CommandOutput {
     /// Asserts success and returns the standard output.
     #[track_caller]
     pub(crate) fn ok(self) -> String {
@@ -64,7 +64,7 @@ impl Ran {
 }
 
 /// Runs `codeco` with the given contexts file and standard input.
-pub(crate) fn codeco(contexts: &Path, arguments: &[&str], stdin: &str) -> Ran {
+pub(crate) fn codeco(contexts: &Path, arguments: &[&str], stdin: &str) -> CommandOutput {
     let mut child = Command::new(program())
         .args(arguments)
         .env("CODECO_CONFIG", contexts)
@@ -78,7 +78,7 @@ pub(crate) fn codeco(contexts: &Path, arguments: &[&str], stdin: &str) -> Ran {
     let _ = child.stdin.take().unwrap().write_all(stdin.as_bytes());
     let output = child.wait_with_output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("output is UTF-8");
-    Ran {
+    CommandOutput {
         code: output.status.code().expect("ended by itself"),
         stdout: text(output.stdout),
         stderr: text(output.stderr),
@@ -120,7 +120,7 @@ impl Stage {
         hub_runs: impl FnOnce(&LocalFleet),
     ) -> Self {
         let folder = codeco_tests::folder("stage-").unwrap();
-        let says_lease = agent_args.iter().any(|argument| argument == "--lease-ms");
+        let has_lease_arg = agent_args.iter().any(|argument| argument == "--lease-ms");
         let mut fleet = LocalFleet::prepare(LocalOptions {
             program: vec![program().into()],
             state: folder.path().join("fleet"),
@@ -132,15 +132,15 @@ impl Stage {
             hub_args,
         })
         .unwrap();
-        fleet.host_at(host());
+        fleet.set_host(host());
         let began = Instant::now();
         fleet.start_hub().unwrap();
         fleet.wait_hub().unwrap();
-        let lease = Lease::Steady.at_pace(began.elapsed()).as_millis().to_string();
+        let lease = Lease::Long.scaled(began.elapsed()).as_millis().to_string();
         hub_runs(&fleet);
         for at in 0..fleet.agents().len() {
-            if !says_lease {
-                fleet.tell_agent(at, ["--lease-ms", &lease]);
+            if !has_lease_arg {
+                fleet.add_agent_args(at, ["--lease-ms", &lease]);
             }
             fleet.start_agent(at).unwrap();
         }
@@ -163,16 +163,16 @@ impl Stage {
         self.folder.path()
     }
 
-    pub(crate) fn run(&self, arguments: &[&str]) -> Ran {
+    pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
         codeco(&self.contexts(), arguments, "")
     }
 
-    pub(crate) fn run_with(&self, arguments: &[&str], stdin: &str) -> Ran {
+    pub(crate) fn run_with(&self, arguments: &[&str], stdin: &str) -> CommandOutput {
         codeco(&self.contexts(), arguments, stdin)
     }
 
     /// Runs `codeco` as a user who can reach only that agent's API.
-    pub(crate) fn run_at(&self, agent: usize, arguments: &[&str]) -> Ran {
+    pub(crate) fn run_at(&self, agent: usize, arguments: &[&str]) -> CommandOutput {
         let access = self.fleet.access().unwrap();
         let api = format!("https://{}", self.fleet.agents()[agent].api());
         let context = serde_json::json!({
@@ -260,10 +260,10 @@ impl Stage {
         let further =
             |r: &Value| r["message"].as_str().is_some_and(|message| message.contains("a further copy"));
         replicas.retain(|replica| !further(replica));
-        let word = |value: &Value| value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
+        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
         let named = replicas.iter().map(|r| {
-            let name = format!("{}/{}-{}", word(&r["app"]), word(&r["service"]), r["index"]);
-            (name, format!("{}/{} {}", word(&r["cluster"]), word(&r["node"]), word(&r["token"])))
+            let name = format!("{}/{}-{}", text(&r["app"]), text(&r["service"]), r["index"]);
+            (name, format!("{}/{} {}", text(&r["cluster"]), text(&r["node"]), text(&r["token"])))
         });
         named.collect()
     }
@@ -311,8 +311,8 @@ impl Stage {
                 .filter(|event| event["member"] == member && event["reason"] == reason)
                 .collect();
             let found = of_member.iter().find(|event| {
-                let said = [&event["object"]["name"], &event["message"]].map(|said| said.as_str().unwrap());
-                said.iter().any(|said| said.contains(text)) && event["count"].as_u64() >= Some(count)
+                let texts = [&event["object"]["name"], &event["message"]].map(|said| said.as_str().unwrap());
+                texts.iter().any(|said| said.contains(text)) && event["count"].as_u64() >= Some(count)
             });
             found.map(|event| (**event).clone()).ok_or_else(|| format!("{of_member:#?}"))
         })

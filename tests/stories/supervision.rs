@@ -15,7 +15,7 @@ pub(crate) const STORIES: &[Story] = &[
 
 /// An actor's row in `codeco get actors`. Fails if its member is unreachable, as it is after a restart of its
 /// links until it has redialled.
-fn looked_up(stage: &Stage, member: &str, name: &str) -> Result<Value, String> {
+fn try_actor(stage: &Stage, member: &str, name: &str) -> Result<Value, String> {
     let mut actors = stage.list(&["get", "actors"]);
     let end = format!("/{name}");
     let found =
@@ -25,13 +25,13 @@ fn looked_up(stage: &Stage, member: &str, name: &str) -> Result<Value, String> {
 
 /// Waits until the member is reachable and returns the actor's row.
 fn actor(stage: &Stage, member: &str, name: &str) -> Value {
-    until(&format!("{name} on {member} to be listed"), || looked_up(stage, member, name))
+    until(&format!("{name} on {member} to be listed"), || try_actor(stage, member, name))
 }
 
 /// Waits until an actor is in `state` and has been restarted at least `restarts` times.
 fn actor_is(stage: &Stage, member: &str, name: &str, state: &str, restarts: u64) -> Value {
     until(&format!("{member} {name} to be {state} after {restarts} restarts or more"), || {
-        let found = looked_up(stage, member, name)?;
+        let found = try_actor(stage, member, name)?;
         let as_wanted = found["state"] == state && found["restarts"].as_u64() >= Some(restarts);
         if as_wanted { Ok(found) } else { Err(found.to_string()) }
     })
@@ -54,8 +54,8 @@ fn actor_that_panics_once_is_restarted_and_events_say_so_and_no_replica_notices(
     ] {
         let before = actor(&stage, member, name);
         assert_eq!(before["restarts"], 0, "{before}");
-        let said = stage.run(&["fault", "panic", &format!("actor/{name}"), "--member", member]).ok();
-        assert!(said.contains(&format!("actor/{name} of {member} panics once")), "{said}");
+        let printed = stage.run(&["fault", "panic", &format!("actor/{name}"), "--member", member]).ok();
+        assert!(printed.contains(&format!("actor/{name} of {member} panics once")), "{printed}");
 
         let after = actor_is(&stage, member, name, "Running", 1);
         assert!(after["lastError"].as_str().unwrap().contains("a fault was injected"), "{after}");
@@ -126,8 +126,8 @@ fn given_up(stage: &Stage, member: &str, name: &str) {
     stage.run(&["fault", "panic", &object, "--member", member, "--times", "1000"]).ok();
     let found = actor_is(stage, member, name, "GivenUp", 5);
     let path = found["name"].as_str().unwrap();
-    let told = stage.event(member, "ActorGivenUp", path, 1);
-    let message = told["message"].as_str().unwrap();
+    let event = stage.event(member, "ActorGivenUp", path, 1);
+    let message = event["message"].as_str().unwrap();
     assert!(message.contains("failed 6 times within 60s, last: a fault was injected"), "{message}");
 
     let (status, body) = local::get(stage.http(member), "/readyz").unwrap();
@@ -140,8 +140,8 @@ fn given_up(stage: &Stage, member: &str, name: &str) {
         };
         let node = nodes.iter().find(|node| full(node) == member).unwrap();
         let conditions = node["conditions"].to_string();
-        let told = node["status"] == "NotReady" && conditions.contains(path);
-        if told { Ok(()) } else { Err(node.to_string()) }
+        let is_shown = node["status"] == "NotReady" && conditions.contains(path);
+        if is_shown { Ok(()) } else { Err(node.to_string()) }
     });
     let described = stage.run(&["describe", &format!("node/{member}")]).ok();
     assert!(described.contains(&format!("actor {path} is given up on")), "{described}");

@@ -9,11 +9,11 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use codeco_console::kubernetes::{Cluster, Part};
+use codeco_console::kubernetes::{Cluster, KubernetesComponent};
 use codeco_console::local::{self, Api};
 use codeco_tests::story::Need;
 use codeco_tests::{
-    CONTAINERS, Fleet, IMAGE, Lease, RealNode, Shape, Story, host, kubernetes, mentioning, never, story,
+    CONTAINERS, Fleet, FleetShape, IMAGE, Lease, RealNode, Story, host, kubernetes, mentioning, never, story,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ static BUSYBOX: Need = Need::of(|| {
     Command::new("busybox").output().err().map(|_| "on Debian: apt-get install busybox-static".into())
 });
 
-const SHAPE: Shape = Shape { clusters: 1, nodes: 3, lease: Lease::Ends };
+const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
 static HOST: LazyLock<IpAddr> = LazyLock::new(host);
 /// Pause between two requests.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -121,7 +121,7 @@ impl Balancer {
 
 /// Waits until exactly three copies are listed, all are ready, and their nodes satisfy `wanted`.
 fn settled(fleet: &Fleet, wanted: impl Fn(&[String]) -> bool) {
-    let look = |fleet: &Fleet| {
+    let poll = |fleet: &Fleet| {
         let mut copies = fleet.replicas().map_err(|error| error.to_string())?;
         copies.retain(|copy| !copy.stale);
         let nodes: Vec<String> = copies
@@ -135,11 +135,11 @@ fn settled(fleet: &Fleet, wanted: impl Fn(&[String]) -> bool) {
             Err(format!("{copies:#?}"))
         }
     };
-    fleet.until("three copies serve", look).unwrap();
+    fleet.until("three copies serve", poll).unwrap();
 }
 
 /// Runs all steps. `kill` must end everything on the third node except its agent.
-fn play(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
+fn run_steps(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
     let apply = |version: &str, further: &[&str]| {
         let file = fleet.write_manifest(version, &manifest(fleet.state(), version)).unwrap();
         fleet.codeco(&[&["apply", "-f", &file], further].concat()).unwrap();
@@ -160,13 +160,13 @@ fn play(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
 
     apply("bad", &[]);
     let stalled = |fleet: &Fleet| {
-        let told = fleet.codeco(&["describe", "app/shop"]).map_err(|error| error.to_string())?;
-        if told.contains("RolloutStalled")
-            && told.contains("does not get ready: container web ended with exit status 1")
+        let described = fleet.codeco(&["describe", "app/shop"]).map_err(|error| error.to_string())?;
+        if described.contains("RolloutStalled")
+            && described.contains("does not get ready: container web ended with exit status 1")
         {
-            Ok(told)
+            Ok(described)
         } else {
-            Err(told)
+            Err(described)
         }
     };
     println!("{}", fleet.until("status and events say that the change has stopped", stalled).unwrap());
@@ -184,10 +184,10 @@ fn play(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
 
     fleet.codeco(&["uncordon", "edge-1/node-3"]).unwrap();
     let moves = |fleet: &Fleet| {
-        let told = fleet
+        let plan = fleet
             .codeco(&["rebalance", "edge-1", "--apply", "-o", "json"])
             .map_err(|error| error.to_string())?;
-        if told.contains("node-3") { Ok(()) } else { Err(told) }
+        if plan.contains("node-3") { Ok(()) } else { Err(plan) }
     };
     fleet.until("a copy is moved to the node that is open again", moves).unwrap();
     settled(&fleet, has_third);
@@ -203,7 +203,7 @@ fn play(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
 }
 
 fn service_of_processes_answers_every_request_through_changes_moves_and_a_lost_node() {
-    play(Fleet::start(SHAPE).unwrap(), |fleet| {
+    run_steps(Fleet::start(SHAPE).unwrap(), |fleet| {
         for (guard, _) in mentioning(&fleet.local.agents()[2].state.join("guard").display().to_string()) {
             kill_process(Pid::from_raw(guard.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
         }
@@ -214,10 +214,10 @@ fn service_of_pods_answers_every_request_through_changes_moves_and_a_lost_node()
     let (tools, folder) = (kubernetes(), codeco_tests::folder("codeco-traffic-").unwrap());
     let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
     // Stop kwok, which would otherwise simulate the kubelets of the real nodes too.
-    cluster.kill(Part::Kwok);
+    cluster.kill(KubernetesComponent::Kwok);
     let [_first, _second, third] = ["node-1", "node-2", "node-3"]
         .map(|name| RealNode::start(&tools, &cluster, folder.path(), name).unwrap());
     let fleet =
         Fleet::start_placed(SHAPE, false, |local| local.run_pods("edge-1", &cluster.kubeconfig())).unwrap();
-    play(fleet, |_| drop(third));
+    run_steps(fleet, |_| drop(third));
 }

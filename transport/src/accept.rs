@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout_at};
 
 use super::close::CloseReason;
-use super::connection::{PeerConnection, PeerFacts};
+use super::connection::{PeerCertificate, PeerConnection};
 use super::endpoint::Shared;
 use super::refusal::RefusalReason;
 use super::{hello, join, renew};
@@ -122,8 +122,8 @@ fn protocol_of(connection: &Connection) -> Vec<u8> {
     data.and_then(|data| data.protocol).unwrap_or_default()
 }
 
-fn facts_of(connection: &Connection, shared: &Shared) -> Result<PeerFacts, (RefusalReason, String)> {
-    PeerFacts::of(connection, shared.trust.domain(), &shared.admits)
+fn facts_of(connection: &Connection, shared: &Shared) -> Result<PeerCertificate, (RefusalReason, String)> {
+    PeerCertificate::of(connection, shared.trust.domain(), &shared.admits)
         .ok_or_else(|| (RefusalReason::NoCertificate, "a member must show a certificate".to_owned()))?
         .map_err(|detail| (RefusalReason::WrongIdentity, detail))
 }

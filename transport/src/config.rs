@@ -8,7 +8,7 @@ use quinn::{IdleTimeout, VarInt};
 use tokio::sync::mpsc;
 
 use super::refusal::Refusal;
-use crate::identity::{Expected, JoinHandler, RenewHandler, Trust, TrustClock};
+use crate::identity::{ExpectedPeer, JoinHandler, RenewHandler, Trust, TrustClock};
 
 /// Resource limits and timeouts of the transport.
 ///
@@ -113,7 +113,7 @@ pub struct TransportConfig {
     /// Clock used to validate certificates.
     pub clock: TrustClock,
     /// Members whose connections are accepted. Any by default.
-    pub admits: Expected,
+    pub admits: ExpectedPeer,
     /// Limits.
     pub limits: Limits,
     /// Handler for join requests; without one they are refused.
@@ -136,7 +136,7 @@ impl TransportConfig {
             listen,
             life: 0,
             clock: TrustClock::system(),
-            admits: Expected::Any,
+            admits: ExpectedPeer::Any,
             limits: Limits::default(),
             join: None,
             renew: None,

@@ -15,11 +15,11 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::close::CloseReason;
-use super::hello::Agreed;
+use super::hello::Negotiated;
 use super::refusal::{Meter, RefusalReason};
 use super::relay::Tag;
 use super::stream::StreamKind;
-use crate::identity::{ChainSummary, Expected, SpiffeId, TrustDomain};
+use crate::identity::{ChainSummary, ExpectedPeer, SpiffeId, TrustDomain};
 
 /// Label of the TLS exporter (RFC 8446 §7.5) that bindings are derived with.
 const BINDING_LABEL: &[u8] = b"EXPORTER-codeco-binding-1";
@@ -44,8 +44,8 @@ pub enum ConnectionEnd {
     /// No sign of life for the idle time-out.
     #[error("no sign of life from the peer")]
     TimedOut,
-    /// The peer does not know this connection any more: it has restarted, or closed it a while ago and we missed that
-    /// (QUIC stateless reset, RFC 9000 §10.3).
+    /// The peer does not know this connection any more: it has restarted, or closed it a while ago and we
+    /// missed that (QUIC stateless reset, RFC 9000 §10.3).
     #[error("the peer does not know this connection any more: it has restarted, or closed it unheard")]
     Forgotten,
     /// Anything else.
@@ -111,8 +111,8 @@ pub struct PeerConnection {
 
 struct Inner {
     quic: Connection,
-    facts: PeerFacts,
-    agreed: Agreed,
+    facts: PeerCertificate,
+    agreed: Negotiated,
     binding: [u8; 16],
     /// Relay tags of the dialling side and of the accepting side.
     tags: (Tag, Tag),
@@ -120,22 +120,22 @@ struct Inner {
     kind_deadline: Duration,
     meter: Arc<Meter>,
     /// A stream whose kind byte has not arrived yet. Stored here to make `accept_bi` cancel safe.
-    unnamed: Mutex<Option<Unnamed>>,
+    pending_stream: Mutex<Option<PendingStream>>,
 }
 
-struct Unnamed {
+struct PendingStream {
     send: SendStream,
     receive: RecvStream,
     deadline: Instant,
 }
 
 /// The identity and chain from the peer's certificate.
-pub(super) struct PeerFacts {
+pub(super) struct PeerCertificate {
     identity: Identity,
     pub(super) chain: ChainSummary,
 }
 
-impl PeerFacts {
+impl PeerCertificate {
     /// Reads the certificate that TLS has verified. Returns `None` if the peer presented none.
     ///
     /// The handshake already checked the identity against `expected`. Checking again is cheap, and ensures
@@ -143,7 +143,7 @@ impl PeerFacts {
     pub(super) fn of(
         connection: &Connection,
         trust_domain: &TrustDomain,
-        expected: &Expected,
+        expected: &ExpectedPeer,
     ) -> Option<Result<Self, String>> {
         let shown = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
         let certificate = shown.first()?;
@@ -164,8 +164,8 @@ impl PeerConnection {
     /// Returns `None` if TLS cannot export keys, which does not happen after a completed handshake.
     pub(super) fn new(
         quic: Connection,
-        facts: PeerFacts,
-        agreed: Agreed,
+        facts: PeerCertificate,
+        agreed: Negotiated,
         dialled: bool,
         kind_deadline: Duration,
         meter: Arc<Meter>,
@@ -176,7 +176,17 @@ impl PeerConnection {
         quic.export_keying_material(&mut tags.0, TAG_LABEL, b"dialler").ok()?;
         quic.export_keying_material(&mut tags.1, TAG_LABEL, b"acceptor").ok()?;
         let unnamed = Mutex::new(None);
-        let inner = Inner { quic, facts, agreed, binding, tags, dialled, kind_deadline, meter, unnamed };
+        let inner = Inner {
+            quic,
+            facts,
+            agreed,
+            binding,
+            tags,
+            dialled,
+            kind_deadline,
+            meter,
+            pending_stream: unnamed,
+        };
         Some(Self { inner: Arc::new(inner) })
     }
 
@@ -188,7 +198,7 @@ impl PeerConnection {
 
     /// Returns the expiry of the certificate that the peer presented in the handshake.
     #[must_use]
-    pub fn certificate_ends(&self) -> WallTime {
+    pub fn certificate_expiry(&self) -> WallTime {
         self.inner.facts.chain.validity.not_after
     }
 
@@ -228,7 +238,8 @@ impl PeerConnection {
         self.inner.agreed.protocol
     }
 
-    /// Start of the peer's life, by its own report. Of two processes with one identity, the later life is the member.
+    /// Start of the peer's life, by its own report. Of two processes with one identity, the later life is the
+    /// member.
     #[must_use]
     pub fn life(&self) -> u64 {
         self.inner.agreed.life
@@ -315,17 +326,17 @@ impl PeerConnection {
     /// # Errors
     /// [`ConnectionEnd`].
     pub async fn accept_bi(&self) -> Result<(StreamKind, SendStream, RecvStream), ConnectionEnd> {
-        let mut slot = self.inner.unnamed.lock().await;
+        let mut slot = self.inner.pending_stream.lock().await;
         loop {
             if slot.is_none() {
                 let (send, receive) = self.inner.quic.accept_bi().await?;
                 let deadline = Instant::now() + self.inner.kind_deadline;
-                *slot = Some(Unnamed { send, receive, deadline });
+                *slot = Some(PendingStream { send, receive, deadline });
             }
             let Some(unnamed) = slot.as_mut() else { continue };
             let mut first = [0; 1];
             let read = timeout_at(unnamed.deadline, unnamed.receive.read(&mut first)).await;
-            let Some(Unnamed { send, receive, .. }) = slot.take() else { continue };
+            let Some(PendingStream { send, receive, .. }) = slot.take() else { continue };
             let problem = match read {
                 Ok(Ok(Some(1))) => match StreamKind::of_byte(first[0]) {
                     Some(kind) if !matches!(kind, StreamKind::Join | StreamKind::Renew) => {

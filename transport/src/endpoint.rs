@@ -18,16 +18,16 @@ use tokio::time::timeout;
 use super::accept;
 use super::close::CloseReason;
 use super::config::{Limits, TransportConfig};
-use super::connection::{PeerConnection, PeerFacts};
+use super::connection::{PeerCertificate, PeerConnection};
 use super::hello;
 use super::impair::{ImpairError, Impairment, Impairments, Peers};
 use super::refusal::{Meter, RefusalReason, TransportStats};
 use super::relay::Relaying;
 use super::renew::{self, RenewError};
-use super::socket::{CidMint, FilteredSocket, fill_random};
+use super::socket::{CidGenerator, FilteredSocket, fill_random};
 use crate::identity::{
-    ALPN_MEMBER, ALPN_RENEW, Credentials, CredentialsSlot, Expected, JoinHandler, RenewGrant, RenewHandler,
-    RenewRequest, TlsError, Trust, TrustClock, member_client_config, member_server_config,
+    ALPN_MEMBER, ALPN_RENEW, Credentials, CredentialsSlot, ExpectedPeer, JoinHandler, RenewGrant,
+    RenewHandler, RenewRequest, TlsError, Trust, TrustClock, member_client_config, member_server_config,
 };
 
 /// Placeholder for the server name that TLS requires. Never sent or checked.
@@ -126,7 +126,7 @@ pub(super) struct Shared {
     pub(super) slot: Arc<CredentialsSlot>,
     pub(super) life: u64,
     pub(super) clock: TrustClock,
-    pub(super) admits: Expected,
+    pub(super) admits: ExpectedPeer,
     pub(super) limits: Limits,
     pub(super) join: Option<Arc<dyn JoinHandler>>,
     pub(super) renew: Option<Arc<dyn RenewHandler>>,
@@ -221,7 +221,7 @@ impl Transport {
     pub async fn connect(
         &self,
         addr: SocketAddr,
-        expected: Expected,
+        expected: ExpectedPeer,
     ) -> Result<PeerConnection, ConnectError> {
         let shared = &self.inner.shared;
         let deadline = shared.limits.handshake_deadline;
@@ -249,13 +249,13 @@ impl Transport {
     pub async fn renew_at(
         &self,
         addr: SocketAddr,
-        expected: Expected,
+        expected: ExpectedPeer,
         request: &RenewRequest,
     ) -> Result<RenewGrant, RenewError> {
         let shared = &self.inner.shared;
         let deadline = shared.limits.handshake_deadline;
         let exchange = async {
-            let (connection, _) = self.shake_hands(addr, &expected, ALPN_RENEW).await?;
+            let (connection, _) = self.handshake(addr, &expected, ALPN_RENEW).await?;
             renew::ask(&connection, addr, shared, request).await
         };
         match timeout(deadline, exchange).await {
@@ -264,12 +264,12 @@ impl Transport {
         }
     }
 
-    async fn shake_hands(
+    async fn handshake(
         &self,
         addr: SocketAddr,
-        expected: &Expected,
+        expected: &ExpectedPeer,
         alpn: &[u8],
-    ) -> Result<(quinn::Connection, PeerFacts), ConnectError> {
+    ) -> Result<(quinn::Connection, PeerCertificate), ConnectError> {
         let shared = &self.inner.shared;
         let local = |detail: String| ConnectError::Local { addr, detail };
         let (slot, trust, clock) = (shared.slot.clone(), shared.trust.clone(), shared.clock.clone());
@@ -281,7 +281,7 @@ impl Transport {
         let quic = connecting.await.map_err(|e| ConnectError::of(addr, &e))?;
 
         let trust_domain = shared.slot.get().trust_domain().clone();
-        match PeerFacts::of(&quic, &trust_domain, expected) {
+        match PeerCertificate::of(&quic, &trust_domain, expected) {
             Some(Ok(facts)) => Ok((quic, facts)),
             other => {
                 let reason = RefusalReason::WrongIdentity;
@@ -292,13 +292,13 @@ impl Transport {
         }
     }
 
-    async fn dial(&self, addr: SocketAddr, expected: Expected) -> Result<PeerConnection, ConnectError> {
+    async fn dial(&self, addr: SocketAddr, expected: ExpectedPeer) -> Result<PeerConnection, ConnectError> {
         let shared = &self.inner.shared;
         let local = |detail: String| ConnectError::Local { addr, detail };
-        let (quic, facts) = self.shake_hands(addr, &expected, ALPN_MEMBER).await?;
+        let (quic, facts) = self.handshake(addr, &expected, ALPN_MEMBER).await?;
         let deadline = shared.limits.handshake_deadline;
         let agreed =
-            hello::say(&quic, shared.life, deadline).await.map_err(|e| match quic.close_reason() {
+            hello::initiate(&quic, shared.life, deadline).await.map_err(|e| match quic.close_reason() {
                 Some(closed) => ConnectError::of(addr, &closed),
                 None => {
                     quic.close(CloseReason::Refused(e.reason()).code(), e.to_string().as_bytes());
@@ -349,8 +349,8 @@ impl Transport {
     ///
     /// # Errors
     /// [`ImpairError`], also if faults are not enabled.
-    pub fn impair(&self, peers: Peers, what: Impairment, life: Duration) -> Result<(), ImpairError> {
-        self.inner.shared.impairments.add(peers, what, life)
+    pub fn impair(&self, peers: Peers, impairment: Impairment, life: Duration) -> Result<(), ImpairError> {
+        self.inner.shared.impairments.add(peers, impairment, life)
     }
 
     /// Removes all fault rules and returns their number.
@@ -411,9 +411,9 @@ fn open(
     addr: SocketAddr,
     server: quinn::ServerConfig,
     reset_key: [u8; 32],
-    filter: impl FnOnce(Arc<dyn AsyncUdpSocket>, CidMint) -> FilteredSocket,
+    filter: impl FnOnce(Arc<dyn AsyncUdpSocket>, CidGenerator) -> FilteredSocket,
 ) -> io::Result<Endpoint> {
-    let mint = CidMint::new();
+    let mint = CidGenerator::new();
     let mut config = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &reset_key)));
     config.cid_generator(move || Box::new(mint)).grease_quic_bit(false).supported_versions(vec![1]);
     let runtime = Arc::new(TokioRuntime);

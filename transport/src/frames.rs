@@ -8,8 +8,8 @@ use quinn::{ReadError, ReadExactError, RecvStream, SendStream};
 /// Sends one frame, waiting at most `deadline` for flow control.
 ///
 /// # Errors
-/// [`WireError::TooLong`], [`WireError::Deadline`] or [`WireError::Stream`]; after the last two a part of the frame
-/// may have been sent, so the stream must be reset.
+/// [`WireError::TooLong`], [`WireError::Deadline`] or [`WireError::Stream`]; after the last two a part of the
+/// frame may have been sent, so the stream must be reset.
 pub async fn write_frame<M: WireMessage>(
     stream: &mut SendStream,
     message: &M,
@@ -29,13 +29,13 @@ pub async fn write_frame<M: WireMessage>(
 /// # Errors
 /// Every [`WireError`]; [`WireError::Ended`] if the peer finished the stream between two frames.
 pub async fn read_frame<M: WireMessage>(stream: &mut RecvStream, deadline: Duration) -> Result<M, WireError> {
-    match tokio::time::timeout(deadline, read_frame_unhurried(stream)).await {
+    match tokio::time::timeout(deadline, read_frame_inner(stream)).await {
         Err(_) => Err(WireError::Deadline { kind: M::KIND, deadline }),
         Ok(result) => result,
     }
 }
 
-async fn read_frame_unhurried<M: WireMessage>(stream: &mut RecvStream) -> Result<M, WireError> {
+async fn read_frame_inner<M: WireMessage>(stream: &mut RecvStream) -> Result<M, WireError> {
     let failed = |expected| {
         move |error: ReadExactError| match error {
             ReadExactError::FinishedEarly(found) => WireError::Truncated { found, expected },

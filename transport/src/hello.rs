@@ -43,13 +43,14 @@ impl WireMessage for Welcome {
     codeco_protocol::codec!();
 }
 
-/// Follows [`Hello`] and [`Welcome`]: the start of the sender's life. It distinguishes a member from a copy of its disk.
+/// Follows [`Hello`] and [`Welcome`]: the start of the sender's life. It distinguishes a member from a copy
+/// of its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-struct Life {
+struct LifeAnnouncement {
     began: u64,
 }
 
-impl WireMessage for Life {
+impl WireMessage for LifeAnnouncement {
     const KIND: u16 = kinds::LIFE;
     const MAX_LEN: usize = 16;
     codeco_protocol::codec!();
@@ -57,7 +58,7 @@ impl WireMessage for Life {
 
 /// The outcome of the hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Agreed {
+pub(super) struct Negotiated {
     /// The negotiated protocol version.
     pub(super) protocol: u16,
     /// Start of the peer's life.
@@ -103,29 +104,29 @@ pub(super) fn reason_of_wire(error: &WireError) -> RefusalReason {
 pub fn hello(frame: &[u8]) -> bool {
     wire::decode::<Hello>(frame).is_ok()
         || wire::decode::<Welcome>(frame).is_ok()
-        || wire::decode::<Life>(frame).is_ok()
+        || wire::decode::<LifeAnnouncement>(frame).is_ok()
 }
 
 /// Sends the hello and waits for the answer, which proves that the peer accepted us. `life` is our own.
-pub(super) async fn say(
+pub(super) async fn initiate(
     connection: &Connection,
     life: u64,
     deadline: Duration,
-) -> Result<Agreed, HelloError> {
+) -> Result<Negotiated, HelloError> {
     let (mut send, mut receive) = connection.open_bi().await?;
     write_kind(&mut send, StreamKind::Control).await?;
     let hello = Hello { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX };
     write_frame(&mut send, &hello, deadline).await?;
     // A peer that refuses our versions stops reading; the read below reports the reason.
-    let _ = write_frame(&mut send, &Life { began: life }, deadline).await;
+    let _ = write_frame(&mut send, &LifeAnnouncement { began: life }, deadline).await;
     // An error here means that the peer has reset the stream; the read below reports the details.
     let _ = send.finish();
     let Welcome { protocol } = read_frame(&mut receive, deadline).await?;
     if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&protocol) {
         return Err(HelloError::NoCommonProtocol { theirs_min: protocol, theirs_max: protocol });
     }
-    let Life { began } = read_frame(&mut receive, deadline).await?;
-    Ok(Agreed { protocol, life: began })
+    let LifeAnnouncement { began } = read_frame(&mut receive, deadline).await?;
+    Ok(Negotiated { protocol, life: began })
 }
 
 /// Waits for a hello and answers it with the newest version both sides speak. `life` is our own.
@@ -133,7 +134,7 @@ pub(super) async fn answer(
     connection: &Connection,
     life: u64,
     deadline: Duration,
-) -> Result<Agreed, HelloError> {
+) -> Result<Negotiated, HelloError> {
     let (mut send, mut receive) = connection.accept_bi().await?;
     if read_kind(&mut receive).await? != Some(StreamKind::Control) {
         return Err(HelloError::NotControl);
@@ -145,10 +146,10 @@ pub(super) async fn answer(
         return Err(HelloError::NoCommonProtocol { theirs_min, theirs_max });
     }
     write_frame(&mut send, &Welcome { protocol }, deadline).await?;
-    write_frame(&mut send, &Life { began: life }, deadline).await?;
+    write_frame(&mut send, &LifeAnnouncement { began: life }, deadline).await?;
     let _ = send.finish();
-    let Life { began } = read_frame(&mut receive, deadline).await?;
-    Ok(Agreed { protocol, life: began })
+    let LifeAnnouncement { began } = read_frame(&mut receive, deadline).await?;
+    Ok(Negotiated { protocol, life: began })
 }
 
 /// Writes the byte a stream starts with.

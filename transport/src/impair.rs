@@ -120,16 +120,16 @@ impl Peers {
 #[derive(Debug)]
 struct Rule {
     peers: Peers,
-    what: Impairment,
+    impairment: Impairment,
     until: Instant,
 }
 
 /// The action to take on one packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    Passes,
-    Lost,
-    Late(Duration),
+enum PacketAction {
+    Pass,
+    Drop,
+    Delay(Duration),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -145,19 +145,23 @@ struct State {
 }
 
 impl State {
-    fn fate(&mut self, peer: SocketAddr, direction: Direction, now: Instant) -> Fate {
+    fn action_for(&mut self, peer: SocketAddr, direction: Direction, now: Instant) -> PacketAction {
         self.rules.retain(|rule| rule.until > now);
         let mut late = Micros(0);
-        for Rule { what, .. } in self.rules.iter().filter(|rule| rule.peers.contains(peer)) {
+        for Rule { impairment: what, .. } in self.rules.iter().filter(|rule| rule.peers.contains(peer)) {
             let cut = if direction == Direction::In { what.cut_inbound } else { what.cut_outbound };
             if cut || self.rng.u32(0..MILLION) < what.loss_per_million {
-                return Fate::Lost;
+                return PacketAction::Drop;
             }
             if direction == Direction::Out {
                 late = Micros(late.0 + what.delay.0 + self.rng.u64(0..=what.jitter.0));
             }
         }
-        if late.0 == 0 { Fate::Passes } else { Fate::Late(Duration::from_micros(late.0.min(DELAY_MAX.0))) }
+        if late.0 == 0 {
+            PacketAction::Pass
+        } else {
+            PacketAction::Delay(Duration::from_micros(late.0.min(DELAY_MAX.0)))
+        }
     }
 }
 
@@ -204,7 +208,7 @@ impl Impairments {
                 expected: "fewer: heal first".into(),
             });
         }
-        state.rules.push(Rule { peers, what, until: Instant::now() + life });
+        state.rules.push(Rule { peers, impairment: what, until: Instant::now() + life });
         self.any.store(true, Ordering::Release);
         Ok(())
     }
@@ -217,12 +221,12 @@ impl Impairments {
         std::mem::take(&mut state.rules).iter().filter(|rule| rule.until > now).count()
     }
 
-    fn fate(&self, peer: SocketAddr, direction: Direction) -> Fate {
+    fn action_for(&self, peer: SocketAddr, direction: Direction) -> PacketAction {
         if !self.any.load(Ordering::Acquire) {
-            return Fate::Passes;
+            return PacketAction::Pass;
         }
         let mut state = self.state();
-        let fate = state.fate(peer, direction, Instant::now());
+        let fate = state.action_for(peer, direction, Instant::now());
         if state.rules.is_empty() {
             self.any.store(false, Ordering::Release);
         }
@@ -230,22 +234,22 @@ impl Impairments {
     }
 
     /// Returns `true` if a packet from `peer` should be dropped.
-    pub(super) fn loses(&self, peer: SocketAddr) -> bool {
-        self.fate(peer, Direction::In) == Fate::Lost
+    pub(super) fn drops_inbound(&self, peer: SocketAddr) -> bool {
+        self.action_for(peer, Direction::In) == PacketAction::Drop
     }
 
     /// Returns `true` if a packet to `peer` should be dropped.
-    pub(super) fn loses_outbound(&self, peer: SocketAddr) -> bool {
-        self.fate(peer, Direction::Out) == Fate::Lost
+    pub(super) fn drops_outbound(&self, peer: SocketAddr) -> bool {
+        self.action_for(peer, Direction::Out) == PacketAction::Drop
     }
 
     /// Drops or delays an outgoing packet if a rule requires it, and then returns `true`. Must be called
     /// inside a tokio runtime.
-    pub(super) fn takes(&self, socket: &Arc<dyn AsyncUdpSocket>, transmit: &Transmit<'_>) -> bool {
-        let wait = match self.fate(transmit.destination, Direction::Out) {
-            Fate::Passes => return false,
-            Fate::Lost => return true,
-            Fate::Late(wait) => wait,
+    pub(super) fn intercept(&self, socket: &Arc<dyn AsyncUdpSocket>, transmit: &Transmit<'_>) -> bool {
+        let wait = match self.action_for(transmit.destination, Direction::Out) {
+            PacketAction::Pass => return false,
+            PacketAction::Drop => return true,
+            PacketAction::Delay(wait) => wait,
         };
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
@@ -277,10 +281,10 @@ mod tests {
     fn cut_loses_what_it_names_and_nothing_else_until_healed() {
         let net = Impairments::new(true, 1);
         net.add(Peers::AllBut(vec![A]), Impairment::CUT, MINUTE).unwrap();
-        assert!(net.loses(B) && !net.loses(A));
-        assert_eq!(net.fate(B, Direction::Out), Fate::Lost);
+        assert!(net.drops_inbound(B) && !net.drops_inbound(A));
+        assert_eq!(net.action_for(B, Direction::Out), PacketAction::Drop);
         assert_eq!(net.heal(), 1);
-        assert!(!net.loses(B));
+        assert!(!net.drops_inbound(B));
     }
 
     #[test]
@@ -288,8 +292,8 @@ mod tests {
         let net = Impairments::new(true, 1);
         let deaf = Impairment { cut_inbound: true, ..Impairment::default() };
         net.add(Peers::Only(vec![B]), deaf, MINUTE).unwrap();
-        assert!(net.loses(B));
-        assert_eq!(net.fate(B, Direction::Out), Fate::Passes);
+        assert!(net.drops_inbound(B));
+        assert_eq!(net.action_for(B, Direction::Out), PacketAction::Pass);
     }
 
     #[test]
@@ -298,7 +302,7 @@ mod tests {
             let net = Impairments::new(true, seed);
             let lossy = Impairment { loss_per_million: 100_000, ..Impairment::default() };
             net.add(Peers::All, lossy, MINUTE).unwrap();
-            (0..10_000).filter(|_| net.loses(A)).collect::<Vec<_>>()
+            (0..10_000).filter(|_| net.drops_inbound(A)).collect::<Vec<_>>()
         };
         assert_eq!(lost(7), lost(7));
         assert_ne!(lost(7), lost(8));
@@ -310,7 +314,7 @@ mod tests {
         let net = Impairments::new(true, 1);
         net.add(Peers::All, Impairment::CUT, MINUTE).unwrap();
         let later = Instant::now() + MINUTE;
-        assert_eq!(net.state().fate(A, Direction::In, later), Fate::Passes);
+        assert_eq!(net.state().action_for(A, Direction::In, later), PacketAction::Pass);
         assert!(net.state().rules.is_empty());
     }
 

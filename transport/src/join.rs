@@ -16,8 +16,8 @@ use super::refusal::RefusalReason;
 use super::stream::StreamKind;
 use crate::frames::{read_frame, write_frame};
 use crate::identity::{
-    Credentials, CredentialsError, Expected, JoinRefusal, JoinRefusalCode, JoinReply, JoinRequest, JoinToken,
-    KeyError, KeyHash, MemberKey, SpiffeId, TlsError, TrustClock, join_client_config,
+    Credentials, CredentialsError, ExpectedPeer, JoinRefusal, JoinRefusalCode, JoinReply, JoinRequest,
+    JoinToken, KeyError, KeyHash, MemberKey, SpiffeId, TlsError, TrustClock, join_client_config,
 };
 
 /// Parameters for joining a fleet.
@@ -135,7 +135,7 @@ pub async fn join_or_found(config: &JoinConfig, key: &MemberKey) -> Result<(Cred
 async fn exchange(endpoint: &Endpoint, config: &JoinConfig, key: &MemberKey) -> Result<JoinReply, JoinError> {
     let JoinConfig { issuer, deadline, .. } = *config;
     let broken = |e: &ConnectionError| JoinError::Connect(ConnectError::of(issuer, e));
-    let tls = join_client_config(config.token.ca, config.clock.clone(), Expected::Hub)?;
+    let tls = join_client_config(config.token.ca, config.clock.clone(), ExpectedPeer::Hub)?;
     let limits = Limits::default();
     let quic = limits.quic().map_err(|name| TlsError { detail: format!("limit {name}") })?;
     let connection = endpoint
@@ -177,7 +177,7 @@ pub(super) async fn serve(connection: &Connection, shared: &Shared) -> Result<()
     let decision = match &shared.join {
         Some(handler) => handler.join(peer, request).await.map(|grant| {
             let made = SpiffeId::of_certificate(&grant.certificate);
-            let founds = made.is_ok_and(|made| handler.founds(token, made.identity.id));
+            let founds = made.is_ok_and(|made| handler.is_founder(token, made.identity.id));
             (grant, founds)
         }),
         None => Err(JoinRefusal {

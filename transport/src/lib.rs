@@ -59,7 +59,7 @@ pub use hello::{PROTOCOL_MAX, PROTOCOL_MIN};
 pub use impair::{DELAY_MAX, ImpairError, Impairment, Peers, RULE_LIFE_MAX};
 pub use join::{JoinConfig, JoinError, join_fleet, join_or_found};
 pub use quinn::{RecvStream, SendStream};
-pub use reach::{ReachError, reach};
+pub use reach::{ReachError, probe_udp};
 pub use refusal::{Refusal, RefusalReason, TransportStats};
 pub use relay::{RelayDrop, RelayError, RelayStats, Relaying, is_relayed};
 pub use renew::RenewError;

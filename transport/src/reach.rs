@@ -10,7 +10,7 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 /// A version reserved for forcing version negotiation (RFC 9000 §15).
-pub(super) const VERSION_OF_NOBODY: u32 = 0x1a2a_3a4a;
+pub(super) const RESERVED_VERSION: u32 = 0x1a2a_3a4a;
 /// Smallest datagram that must be answered.
 const DATAGRAM_LEN: usize = 1_200;
 /// Length of the random connection ids.
@@ -41,7 +41,7 @@ pub enum ReachError {
 ///
 /// # Errors
 /// [`ReachError`].
-pub async fn reach(address: SocketAddr, within: Duration) -> Result<Duration, ReachError> {
+pub async fn probe_udp(address: SocketAddr, within: Duration) -> Result<Duration, ReachError> {
     let any = match address {
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
@@ -50,7 +50,7 @@ pub async fn reach(address: SocketAddr, within: Duration) -> Result<Duration, Re
     socket.connect(address).await?;
     let mut ids = [0_u8; 2 * CID_LEN];
     getrandom::fill(&mut ids).map_err(|e| io::Error::other(e.to_string()))?;
-    let question = question(&ids);
+    let question = probe_packet(&ids);
     let mut answer = [0_u8; 1_500];
     for _ in 0..TRIES {
         let asked = Instant::now();
@@ -77,9 +77,9 @@ pub async fn reach(address: SocketAddr, within: Duration) -> Result<Duration, Re
 }
 
 /// Builds the probe: a long header with the reserved version and both ids, padded with zeros.
-fn question(ids: &[u8; 2 * CID_LEN]) -> Vec<u8> {
+fn probe_packet(ids: &[u8; 2 * CID_LEN]) -> Vec<u8> {
     let mut datagram = vec![0xc0];
-    datagram.extend(VERSION_OF_NOBODY.to_be_bytes());
+    datagram.extend(RESERVED_VERSION.to_be_bytes());
     for id in ids.chunks(CID_LEN) {
         datagram.push(8);
         datagram.extend(id);
@@ -106,10 +106,10 @@ mod tests {
     async fn reach_of_a_closed_or_a_silent_port_says_which() {
         let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = silent.local_addr().unwrap();
-        let error = reach(address, Duration::from_millis(150)).await.unwrap_err();
+        let error = probe_udp(address, Duration::from_millis(150)).await.unwrap_err();
         assert!(matches!(error, ReachError::Unanswered { sent: 3, .. }), "{error}");
         drop(silent);
-        let error = reach(address, Duration::from_millis(150)).await.unwrap_err();
+        let error = probe_udp(address, Duration::from_millis(150)).await.unwrap_err();
         assert!(matches!(error, ReachError::Closed), "{error}");
     }
 
@@ -117,10 +117,10 @@ mod tests {
     async fn reach_takes_only_an_answer_to_its_own_question() {
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = server.local_addr().unwrap();
-        let asking = tokio::spawn(reach(address, Duration::from_secs(20)));
+        let asking = tokio::spawn(probe_udp(address, Duration::from_secs(20)));
         let mut buffer = [0; 1_500];
         let (len, from) = server.recv_from(&mut buffer).await.unwrap();
-        assert_eq!((len, &buffer[1..5]), (DATAGRAM_LEN, &VERSION_OF_NOBODY.to_be_bytes()[..]));
+        assert_eq!((len, &buffer[1..5]), (DATAGRAM_LEN, &RESERVED_VERSION.to_be_bytes()[..]));
         server.send_to(&buffer[..len], from).await.unwrap();
         server.send_to(&[], from).await.unwrap();
         assert!(!asking.is_finished());

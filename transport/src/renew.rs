@@ -11,13 +11,13 @@ use quinn::Connection;
 use tokio::time::timeout;
 
 use super::close::CloseReason;
-use super::connection::PeerFacts;
+use super::connection::PeerCertificate;
 use super::endpoint::Shared;
 use super::hello::{read_kind, reason_of_wire, write_kind};
 use super::refusal::RefusalReason;
 use super::stream::StreamKind;
 use crate::frames::{read_frame, write_frame};
-use crate::identity::{Asker, RenewGrant, RenewReply, RenewRequest};
+use crate::identity::{RenewGrant, RenewReply, RenewRequest, RenewRequester};
 
 /// Error from renewing a certificate.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +75,7 @@ pub(super) async fn ask(
 pub(super) async fn serve(
     connection: &Connection,
     shared: &Shared,
-    facts: PeerFacts,
+    facts: PeerCertificate,
 ) -> Result<(), (RefusalReason, String)> {
     let deadline = shared.limits.handshake_deadline;
     let bad_wire = |e: WireError| (reason_of_wire(&e), format!("bad request for a certificate: {e}"));
@@ -88,7 +88,7 @@ pub(super) async fn serve(
     let request: RenewRequest = read_frame(&mut receive, deadline).await.map_err(bad_wire)?;
     let expired = facts.chain.validity.not_after < shared.clock.now();
     let decision = match &shared.renew {
-        Some(handler) => handler.renew(Asker { chain: facts.chain, expired }, request).await,
+        Some(handler) => handler.renew(RenewRequester { chain: facts.chain, expired }, request).await,
         None => Err("this process certifies nobody: ask a hub or the lead of the cluster".to_owned()),
     };
     let reply = match decision {

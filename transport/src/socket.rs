@@ -14,7 +14,7 @@ use quinn::{AsyncUdpSocket, ConnectionId, ConnectionIdGenerator, UdpPoller};
 
 use super::impair::Impairments;
 use super::refusal::{Meter, RefusalReason};
-use super::relay::{self, Dropped, HEADER_LEN, Incoming, RelayDrop, Relaying};
+use super::relay::{self, DroppedPacket, HEADER_LEN, Incoming, RelayDrop, Relaying};
 
 const NONCE_LEN: usize = 5;
 const TAG_LEN: usize = 3;
@@ -26,11 +26,11 @@ const KNOWN_VERSIONS: [u32; 2] = [1, 0];
 /// Generates recognisable connection ids: a nonce and a keyed tag of it. The tag is a filter, not
 /// authentication.
 #[derive(Clone, Copy)]
-pub(super) struct CidMint {
+pub(super) struct CidGenerator {
     key: u128,
 }
 
-impl CidMint {
+impl CidGenerator {
     pub(super) fn new() -> Self {
         let mut key = [0; 16];
         fill_random(&mut key);
@@ -50,7 +50,7 @@ impl CidMint {
     }
 }
 
-impl ConnectionIdGenerator for CidMint {
+impl ConnectionIdGenerator for CidGenerator {
     fn generate_cid(&mut self) -> ConnectionId {
         let mut cid = [0; CID_LEN];
         let (nonce, tag) = cid.split_at_mut(NONCE_LEN);
@@ -78,7 +78,7 @@ pub(super) fn fill_random(bytes: &mut [u8]) {
 
 /// Classification of a datagram by its first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum DatagramClass {
     /// Looks like a packet for us.
     Good,
     /// Not for one of our connections, or of an unsupported version. It may be a stateless reset, which looks
@@ -89,39 +89,39 @@ enum Verdict {
 }
 
 /// Classifies a datagram according to RFC 9000 §17. The fixed bit is never greased here.
-fn judge(datagram: &[u8], mint: CidMint) -> Verdict {
+fn classify(datagram: &[u8], mint: CidGenerator) -> DatagramClass {
     const LONG_HEADER: u8 = 0x80;
     const FIXED_BIT: u8 = 0x40;
     match datagram {
         [first, v @ .., _] if first & LONG_HEADER != 0 && v.len() >= 4 => {
             let version = u32::from_be_bytes([v[0], v[1], v[2], v[3]]);
-            if version == super::reach::VERSION_OF_NOBODY {
+            if version == super::reach::RESERVED_VERSION {
                 // A reachability probe. quinn's answer is shorter than the probe, so there is no
                 // amplification.
-                Verdict::Good
+                DatagramClass::Good
             } else if !KNOWN_VERSIONS.contains(&version) {
-                Verdict::Unknown
+                DatagramClass::Unknown
             } else if version != 0 && first & FIXED_BIT == 0 {
-                Verdict::Garbage
+                DatagramClass::Garbage
             } else {
-                Verdict::Good
+                DatagramClass::Good
             }
         }
         [first, rest @ ..] if first & (LONG_HEADER | FIXED_BIT) == FIXED_BIT && rest.len() >= CID_LEN => {
             if mint.is_ours(&rest[..CID_LEN]) {
-                Verdict::Good
+                DatagramClass::Good
             } else {
-                Verdict::Unknown
+                DatagramClass::Unknown
             }
         }
-        _ => Verdict::Garbage,
+        _ => DatagramClass::Garbage,
     }
 }
 
 /// A UDP socket that counts unexpected datagrams and keeps garbage from quinn.
 pub(super) struct FilteredSocket {
     inner: Arc<dyn AsyncUdpSocket>,
-    mint: CidMint,
+    mint: CidGenerator,
     meter: Arc<Meter>,
     impairments: Arc<Impairments>,
     relaying: Relaying,
@@ -130,7 +130,7 @@ pub(super) struct FilteredSocket {
 impl FilteredSocket {
     pub(super) fn new(
         inner: Arc<dyn AsyncUdpSocket>,
-        mint: CidMint,
+        mint: CidGenerator,
         meter: Arc<Meter>,
         impairments: Arc<Impairments>,
         relaying: Relaying,
@@ -140,8 +140,8 @@ impl FilteredSocket {
 
     /// Filters one receive entry, which may hold several datagrams of one sender coalesced by the kernel. The
     /// entry is emptied only if all of them are garbage; otherwise quinn drops the bad ones itself.
-    fn sift(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
-        if self.impairments.loses(meta.addr) {
+    fn filter_entry(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
+        if self.impairments.drops_inbound(meta.addr) {
             meta.len = 0;
             return;
         }
@@ -159,9 +159,9 @@ impl FilteredSocket {
                 self.receive_relayed(datagram, meta);
                 continue;
             }
-            let verdict = judge(datagram, self.mint);
-            any |= verdict != Verdict::Garbage;
-            if verdict != Verdict::Good {
+            let verdict = classify(datagram, self.mint);
+            any |= verdict != DatagramClass::Garbage;
+            if verdict != DatagramClass::Good {
                 self.meter.garbage(meta.addr);
             }
         }
@@ -174,10 +174,10 @@ impl FilteredSocket {
     /// path to the relay are preserved for the receiver.
     fn receive_relayed(&self, datagram: &mut [u8], meta: &RecvMeta) {
         match self.relaying.incoming(meta.addr, datagram) {
-            Err(Dropped { reason: RelayDrop::Malformed | RelayDrop::UnknownSender, .. }) => {
+            Err(DroppedPacket { reason: RelayDrop::Malformed | RelayDrop::UnknownSender, .. }) => {
                 self.meter.garbage(meta.addr);
             }
-            Err(Dropped { reason: RelayDrop::OverBudget, so_far }) if so_far.is_power_of_two() => {
+            Err(DroppedPacket { reason: RelayDrop::OverBudget, so_far }) if so_far.is_power_of_two() => {
                 // Keep the text constant, so that the reports are aggregated into one event.
                 let detail = "more packets than are relayed for one member (told at every doubling)";
                 self.meter.refuse(meta.addr, RefusalReason::Flood, detail);
@@ -185,9 +185,9 @@ impl FilteredSocket {
             Err(_) => {}
             Ok(Incoming::Deliver(from)) => {
                 let inner = &datagram[HEADER_LEN..];
-                if judge(inner, self.mint) == Verdict::Garbage {
+                if classify(inner, self.mint) == DatagramClass::Garbage {
                     self.meter.garbage(meta.addr);
-                } else if !self.impairments.loses(from) {
+                } else if !self.impairments.drops_inbound(from) {
                     self.relaying.deliver(from, meta.ecn, inner);
                 }
             }
@@ -204,7 +204,7 @@ impl FilteredSocket {
                     self.relaying.note_forwarded(passed_on.contents.len());
                 } else {
                     // If the socket is full, drop the packet as a router would.
-                    self.relaying.drop(RelayDrop::SendFailed);
+                    self.relaying.count_drop(RelayDrop::SendFailed);
                 }
             }
         }
@@ -213,7 +213,7 @@ impl FilteredSocket {
     /// Sends packets for a relayed peer to its relay. Each is sent separately, because the header makes it
     /// longer than the segment size.
     fn send_relayed(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        if self.impairments.loses_outbound(transmit.destination) {
+        if self.impairments.drops_outbound(transmit.destination) {
             return Ok(());
         }
         let size = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
@@ -232,7 +232,7 @@ impl FilteredSocket {
                 // Nothing has been sent yet, so quinn can retry the whole batch.
                 Err(error) if at == 0 && error.kind() == io::ErrorKind::WouldBlock => return Err(error),
                 Err(_) => {
-                    self.relaying.drop(RelayDrop::SendFailed);
+                    self.relaying.count_drop(RelayDrop::SendFailed);
                 }
             }
         }
@@ -240,7 +240,7 @@ impl FilteredSocket {
     }
 
     fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        if self.impairments.takes(&self.inner, transmit) { Ok(()) } else { self.inner.try_send(transmit) }
+        if self.impairments.intercept(&self.inner, transmit) { Ok(()) } else { self.inner.try_send(transmit) }
     }
 }
 
@@ -277,9 +277,9 @@ impl AsyncUdpSocket for FilteredSocket {
             Poll::Pending => 0,
         };
         for (buffer, meta) in bufs.iter_mut().zip(meta.iter_mut()).take(count) {
-            self.sift(buffer, meta);
+            self.filter_entry(buffer, meta);
         }
-        count += self.relaying.take(&mut bufs[count..], &mut meta[count..]);
+        count += self.relaying.drain_inbox(&mut bufs[count..], &mut meta[count..]);
         // quinn polls again after every `Ready`, so no queued packet is left behind.
         if count == 0 && direct_is_pending { Poll::Pending } else { Poll::Ready(Ok(count)) }
     }
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn connection_id_from_the_mint_is_recognised_by_it_and_by_no_other() {
-        let (mut ours, theirs) = (CidMint { key: 1 }, CidMint { key: 2 });
+        let (mut ours, theirs) = (CidGenerator { key: 1 }, CidGenerator { key: 2 });
         for _ in 0..100 {
             let cid = ours.generate_cid();
             assert!(ours.is_ours(&cid));
@@ -319,20 +319,20 @@ mod tests {
 
     #[test]
     fn datagrams_are_told_apart_by_their_first_bytes() {
-        let mut mint = CidMint { key: 1 };
+        let mut mint = CidGenerator { key: 1 };
         let short = [&[0x40][..], &mint.generate_cid(), &[7; 20]].concat();
         let initial = [&[0xc0, 0, 0, 0, 1][..], &[7; 40]].concat();
-        assert_eq!(judge(&short, mint), Verdict::Good);
-        assert_eq!(judge(&initial, mint), Verdict::Good);
+        assert_eq!(classify(&short, mint), DatagramClass::Good);
+        assert_eq!(classify(&initial, mint), DatagramClass::Good);
 
         let of_another_life = [&[0x40][..], &[9; 30]].concat();
         let of_another_version = [&[0xc0, 0xba, 0xba, 0, 1][..], &[7; 40]].concat();
-        assert_eq!(judge(&of_another_life, mint), Verdict::Unknown);
-        assert_eq!(judge(&of_another_version, mint), Verdict::Unknown);
+        assert_eq!(classify(&of_another_life, mint), DatagramClass::Unknown);
+        assert_eq!(classify(&of_another_version, mint), DatagramClass::Unknown);
 
         let without_fixed_bit = [&[0x00][..], &short[1..]].concat();
         for garbage in [&[][..], &[0x40], &[0xff; 5], b"\x16\x03\x01 not QUIC", &without_fixed_bit] {
-            assert_eq!(judge(garbage, mint), Verdict::Garbage, "{garbage:?}");
+            assert_eq!(classify(garbage, mint), DatagramClass::Garbage, "{garbage:?}");
         }
     }
 }

@@ -10,16 +10,16 @@ use codeco_protocol::ids::MemberId;
 use futures::FutureExt as _;
 
 use super::api::ApiTokens;
-use crate::process::{Member, Pace, PeriodicMessage, following_child, periodic_child};
+use crate::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child, periodic_child};
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 
 /// Interval between checks of the tokens.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between checks on a node whose views do not change.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Publishes the address of this member's API.
-pub fn spread_api(member: &Member, address: SocketAddr) {
+pub fn publish_api_address(member: &Member, address: SocketAddr) {
     member.commons.publish_fact(&FactKey::Api, Fact::Api(address));
 }
 
@@ -31,7 +31,7 @@ pub fn tokens_child(
     policy: Policy,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
-    periodic_child("tokens", policy, LOOK, move || {
+    periodic_child("tokens", policy, POLL_INTERVAL, move || {
         member.commons.publish_fact(&FactKey::ApiTokens, Fact::ApiTokens(tokens.facts()));
         async { Ok(()) }.boxed()
     })
@@ -39,30 +39,30 @@ pub fn tokens_child(
 
 /// Returns the node's actor that stores the token hashes that each hub publishes over its own connection.
 #[must_use]
-pub fn heard_tokens_child(
+pub fn token_sync_child(
     member: &Arc<Member>,
     tokens: &Arc<ApiTokens>,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
-    let pace = Pace { least: LOOK, most: LOOK_AGAIN };
+    let pace = IntervalBounds { min: POLL_INTERVAL, max: IDLE_POLL_INTERVAL };
     let kept = Arc::new(Mutex::new(Vec::new()));
-    following_child("tokens", policy, pace, vec![member.commons.follow_known()], move || {
-        let told: Vec<(MemberId, Vec<_>)> = member.commons.with_views(|views| {
+    change_driven_child("tokens", policy, pace, vec![member.commons.subscribe_fleet_changes()], move || {
+        let published: Vec<(MemberId, Vec<_>)> = member.commons.with_views(|views| {
             let hubs = views.iter().filter_map(|view| Some((view.identity.id, view.api_tokens()?.to_vec())));
             hubs.collect()
         });
         let (tokens, kept) = (Arc::clone(&tokens), Arc::clone(&kept));
         async move {
-            if *kept.lock().unwrap_or_else(PoisonError::into_inner) == told {
+            if *kept.lock().unwrap_or_else(PoisonError::into_inner) == published {
                 return Ok(());
             }
-            let heard = told.clone();
+            let received = published.clone();
             let write = tokio::task::spawn_blocking(move || {
-                heard.iter().try_for_each(|(hub, facts)| tokens.heard(*hub, facts))
+                received.iter().try_for_each(|(hub, facts)| tokens.set_hub_tokens(*hub, facts))
             });
             write.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-            *kept.lock().unwrap_or_else(PoisonError::into_inner) = told;
+            *kept.lock().unwrap_or_else(PoisonError::into_inner) = published;
             Ok(())
         }
         .boxed()

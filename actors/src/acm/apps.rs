@@ -1,7 +1,7 @@
 //! Transfers a home's applications, page by page, to other members that list them.
 
 use bincode::{Decode, Encode};
-use codeco_placement::home::{App, AppRecords, Heard, Home, HomeRecord};
+use codeco_placement::home::{App, AppRecords, Home, HomeRecord, ReportedCopy};
 use codeco_protocol::gossip::AppFact;
 use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::wire::{self, WireMessage};
@@ -22,7 +22,7 @@ pub struct AppPage {
     /// The journal records that describe the application.
     pub records: Vec<HomeRecord>,
     /// The last reports on its copies.
-    pub heard: Vec<Heard>,
+    pub reports: Vec<ReportedCopy>,
     /// Keepers that have persisted its current specification.
     pub keepers: Vec<MemberId>,
 }
@@ -49,20 +49,20 @@ pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
     let mut pages = AppPages::default();
     let mut size = 0;
     let own = home.apps().map(|(uid, _)| uid);
-    let mut uids: Vec<AppUid> = own.chain(home.copies().map(|(uid, _)| uid)).collect();
+    let mut uids: Vec<AppUid> = own.chain(home.backups().map(|(uid, _)| uid)).collect();
     uids.sort_unstable();
     uids.dedup();
     for uid in uids.into_iter().filter(|uid| after.is_none_or(|after| *uid > after)) {
         let own = home.apps().find(|(known, _)| *known == uid).map(|(_, app)| AppPage {
             uid,
             records: home.records_of(uid),
-            heard: app.heard(),
+            reports: app.reported_copies(),
             keepers: app.keepers().collect(),
         });
         let copy = || {
-            let (_, copy) = home.copies().find(|(known, _)| *known == uid)?;
+            let (_, copy) = home.backups().find(|(known, _)| *known == uid)?;
             let AppRecords(records) = wire::decode(&copy.records).ok()?;
-            Some(AppPage { uid, records, heard: Vec::new(), keepers: Vec::new() })
+            Some(AppPage { uid, records, reports: Vec::new(), keepers: Vec::new() })
         };
         let Some(page) = own.or_else(copy) else { continue };
         let one = AppPages { apps: vec![page], more: false };
@@ -82,7 +82,7 @@ impl AppPage {
     /// Rebuilds the application; `None` if the records do not describe one.
     #[must_use]
     pub fn app(&self) -> Option<App> {
-        let mut app = Home::app_of(self.uid, &self.records, &self.heard)?;
+        let mut app = Home::app_of(self.uid, &self.records, &self.reports)?;
         app.set_keepers(&self.keepers);
         Some(app)
     }
@@ -109,12 +109,12 @@ pub async fn ask_apps(link: &codeco_transport::PeerConnection) -> Result<Vec<(Ap
 }
 
 /// Returns the matching applications that an unreachable `home` owns, and that a listing therefore lacks.
-pub fn untold<'a>(
+pub fn owned_by<'a>(
     filter: &'a Filter,
     home: MemberId,
     facts: &'a [AppFact],
 ) -> impl Iterator<Item = &'a AppFact> {
-    facts.iter().filter(move |app| app.epoch.owner == home && filter.names(&app.namespace, &app.name))
+    facts.iter().filter(move |app| app.epoch.owner == home && filter.includes_app(&app.namespace, &app.name))
 }
 
 #[cfg(test)]
@@ -138,7 +138,7 @@ mod tests {
         let facts = [fact("web", home), fact("copied", MemberId(2))];
         let missed = |app: Option<&str>| {
             let filter = Filter { app: app.map(name), ..Filter::default() };
-            untold(&filter, home, &facts).count()
+            owned_by(&filter, home, &facts).count()
         };
         assert_eq!([None, Some("web"), Some("copied"), Some("other")].map(missed), [1, 1, 0, 0]);
     }

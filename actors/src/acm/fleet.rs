@@ -2,7 +2,7 @@
 //! actors.
 
 use async_trait::async_trait;
-use codeco_placement::ledger::Upkeep;
+use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView, ErrorBody,
     EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView, ReplicaView,
@@ -12,7 +12,7 @@ use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, Role, Serv
 use codeco_transport::identity::Invitation;
 use serde::{Deserialize, Serialize};
 
-use crate::acm::api::{BrakeView, FaultWish, RebalanceView};
+use crate::acm::api::{BrakeView, FaultSpec, RebalanceView};
 
 /// An error with the HTTP status it is answered with.
 #[derive(Debug, Clone)]
@@ -79,7 +79,7 @@ pub struct Filter {
 impl Filter {
     /// Returns `true` if the filter includes this application.
     #[must_use]
-    pub fn names(&self, namespace: &Namespace, app: &AppName) -> bool {
+    pub fn includes_app(&self, namespace: &Namespace, app: &AppName) -> bool {
         self.namespace.as_ref().is_none_or(|wanted| wanted == namespace)
             && self.app.as_ref().is_none_or(|wanted| wanted == app)
     }
@@ -105,8 +105,8 @@ pub struct LogQuery {
     pub tail_bytes: u32,
 }
 
-/// The fleet behind the API. Every method has a deadline of its own; members that do not answer in time are named in
-/// the warnings of the list, never silently missing.
+/// The fleet behind the API. Every method has a deadline of its own; members that do not answer in time are
+/// named in the warnings of the list, never silently missing.
 #[async_trait]
 pub trait Fleet: Send + Sync + 'static {
     /// Lists applications.
@@ -128,8 +128,12 @@ pub trait Fleet: Send + Sync + 'static {
     /// Returns the changes that an apply would make, without making them.
     async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError>;
     /// Cordons, drains or uncordons a node.
-    async fn node_upkeep(&self, cluster: ClusterName, node: NodeName, upkeep: Upkeep)
-    -> Result<(), ApiError>;
+    async fn node_maintenance(
+        &self,
+        cluster: ClusterName,
+        node: NodeName,
+        upkeep: Maintenance,
+    ) -> Result<(), ApiError>;
     /// Drains a cluster, or lets it accept replicas again.
     async fn cluster_drain(&self, cluster: ClusterName, drained: bool) -> Result<(), ApiError>;
     /// Accepts an operator's assertion that nothing runs in a cluster any more. Returns the number of this
@@ -186,20 +190,22 @@ pub trait Fleet: Send + Sync + 'static {
     ) -> Result<NewToken, ApiError>;
     /// Certificates of all members known.
     async fn certs(&self, filter: Filter) -> Result<List<CertView>, ApiError>;
-    /// Revokes a member, named as `CLUSTER/NODE` or by its id, or one certificate, named by its serial number.
+    /// Revokes a member, named as `CLUSTER/NODE` or by its id, or one certificate, named by its serial
+    /// number.
     async fn revoke(&self, target: String) -> Result<RevokedView, ApiError>;
     /// Begins a hand-over to a new authority.
     async fn rotate_ca(&self) -> Result<CaView, ApiError>;
     /// Returns the authority and the progress of a hand-over.
     async fn ca(&self) -> Result<CaView, ApiError>;
-    /// Makes an actor panic: `times` messages in a row, for tests of supervision. Only where faults are enabled.
+    /// Makes an actor panic: `times` messages in a row, for tests of supervision. Only where faults are
+    /// enabled.
     async fn panic_actor(&self, member: String, actor: String, times: u32) -> Result<(), ApiError>;
     /// Lists links between members: measured, or estimated if there is no measurement.
     async fn links(&self, filter: Filter) -> Result<List<LinkView>, ApiError>;
     /// Runs the health checks of members.
     async fn doctor(&self, filter: Filter) -> Result<DoctorView, ApiError>;
     /// A fault of a member's process or network. Only where faults are enabled.
-    async fn fault(&self, member: String, fault: FaultWish) -> Result<(), ApiError>;
+    async fn fault(&self, member: String, fault: FaultSpec) -> Result<(), ApiError>;
     /// Stops a drained node permanently; it must have no copies left. Removing the node is a separate
     /// request.
     async fn leave_node(&self, cluster: ClusterName, node: NodeName) -> Result<(), ApiError>;

@@ -5,19 +5,19 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use codeco_placement::facts::{AppDigest, app_digests, app_facts};
 use codeco_placement::home::{Home, HomeConfig, HomeInput, HomeNote, HomeOutput};
-use codeco_placement::telling::{AppGist, app_facts, apps_told};
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::AppUid;
 use futures::FutureExt as _;
 
 use crate::clock::wall_now;
-use crate::evidence::Note;
+use crate::evidence::NewEvent;
 use crate::journal::Journal;
 use crate::process::Member;
 use crate::supervision::{ChildRef, ChildSpec, Policy};
-use crate::swm::actor::{CoreMessage, Effects, Restore, Started, WRITER, core_child};
+use crate::swm::actor::{CoreMessage, Effects, Restore, RestoredCore, WRITER, core_child};
 
 /// The home's actor.
 pub type HomeRef = ChildRef<CoreMessage<Home>>;
@@ -26,7 +26,7 @@ pub type HomeRef = ChildRef<CoreMessage<Home>>;
 #[must_use]
 pub fn home_child(state: &Path, member: &Arc<Member>, seed: u64, policy: Policy) -> (ChildSpec, HomeRef) {
     let effects = Arc::new(HomeEffects::new(Arc::clone(member)));
-    core_child(policy, restore_home(state, member, seed), Arc::clone(&member.commons.post), effects)
+    core_child(policy, restore_home(state, member, seed), Arc::clone(&member.commons.router), effects)
 }
 
 /// Restores the home from `home.journal` in the member's state folder.
@@ -43,7 +43,12 @@ fn restore_home(state: &Path, member: &Arc<Member>, seed: u64) -> Restore<Home> 
                 .map_err(|e| e.to_string())?
                 .map_err(|e| e.to_string())?;
             let core = Home::recover(home_config, &opened.records);
-            Ok(Started { core, journal: opened.journal, outputs: Vec::new(), inputs: vec![HomeInput::Tick] })
+            Ok(RestoredCore {
+                core,
+                journal: opened.journal,
+                outputs: Vec::new(),
+                inputs: vec![HomeInput::Tick],
+            })
         }
         .boxed()
     })
@@ -54,35 +59,35 @@ struct HomeEffects {
     /// The member that hosts the home.
     member: Arc<Member>,
     /// The last published summary of each application.
-    told: Mutex<BTreeMap<AppUid, AppGist>>,
+    published: Mutex<BTreeMap<AppUid, AppDigest>>,
 }
 
 impl HomeEffects {
     /// Creates the effects for the home of `member`.
     fn new(member: Arc<Member>) -> Self {
-        Self { member, told: Mutex::default() }
+        Self { member, published: Mutex::default() }
     }
 
     /// Publishes facts about the applications that this member owns or keeps backups of.
-    fn spread(&self, home: &Home) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        let apps = apps_told(home);
-        if *told == apps {
+    fn publish_apps(&self, home: &Home) {
+        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let apps = app_digests(home);
+        if *published == apps {
             return;
         }
         self.member.commons.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
         self.member.commons.set_home(home.apps().next().is_some());
         self.member.commons.publish(|state| {
-            for uid in told.keys().filter(|uid| !apps.contains_key(uid)) {
+            for uid in published.keys().filter(|uid| !apps.contains_key(uid)) {
                 state.remove(&FactKey::App(*uid));
             }
-            for fact in app_facts(home, |uid| told.get(uid) != apps.get(uid)) {
+            for fact in app_facts(home, |uid| published.get(uid) != apps.get(uid)) {
                 self.member.learn_app(fact.uid, &fact.name);
                 state.set(&FactKey::App(fact.uid), Fact::App(Box::new(fact)));
             }
         });
-        self.member.commons.tell_soon();
-        *told = apps;
+        self.member.commons.flush_facts_soon();
+        *published = apps;
     }
 }
 
@@ -90,31 +95,31 @@ impl Effects<Home> for HomeEffects {
     fn carry_out(&self, output: HomeOutput) {
         match output {
             HomeOutput::Decided(decision) => {
-                self.member.decisions.keep(&decision);
+                self.member.decisions.append(&decision);
             }
-            HomeOutput::Note(note) => self.member.events.tell(self.note(note)),
+            HomeOutput::Note(note) => self.member.events.record(self.note(note)),
             HomeOutput::Journal(_) | HomeOutput::Send { .. } => {}
         }
     }
 
     fn observe(&self, home: &Home) {
         self.member.readiness.met("home");
-        self.spread(home);
-        self.member.doubles.look(&self.member, home);
+        self.publish_apps(home);
+        self.member.duplicates.scan(&self.member, home);
     }
 }
 
 impl HomeEffects {
-    fn note(&self, note: HomeNote) -> Note {
+    fn note(&self, note: HomeNote) -> NewEvent {
         use EventType::{Normal, Warning};
-        let replica = |kind, reason, replica: &codeco_protocol::ids::ReplicaId, message| Note {
+        let replica = |kind, reason, replica: &codeco_protocol::ids::ReplicaId, message| NewEvent {
             kind,
             reason,
             object_kind: "Replica",
             object: self.member.replica_name(replica),
             message,
         };
-        let app = |reason, name: String, message| Note {
+        let app = |reason, name: String, message| NewEvent {
             kind: Normal,
             reason,
             object_kind: "App",
@@ -165,7 +170,7 @@ impl HomeEffects {
                 &id,
                 format!("of two copies the one in {kept} stays; the one in {dropped} is stopped"),
             ),
-            HomeNote::AdoptedApp(uid, name, before) => Note {
+            HomeNote::AdoptedApp(uid, name, before) => NewEvent {
                 kind: Warning,
                 reason: "AppAdopted",
                 object_kind: "App",
@@ -176,7 +181,7 @@ impl HomeEffects {
                     before.owner
                 ),
             },
-            HomeNote::NotAdopted(uid, name) => Note {
+            HomeNote::NotAdopted(uid, name) => NewEvent {
                 kind: Warning,
                 reason: "NotAdopted",
                 object_kind: "App",
@@ -186,7 +191,7 @@ impl HomeEffects {
                      for it, and it stays as it is until its home is back, or `codeco take-over`"
                 ),
             },
-            HomeNote::EndWaits(uid, name, members) => Note {
+            HomeNote::DeletionWaits(uid, name, members) => NewEvent {
                 kind: Warning,
                 reason: "DeletionWaits",
                 object_kind: "App",
@@ -197,7 +202,7 @@ impl HomeEffects {
                     members.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
                 ),
             },
-            HomeNote::GaveUp(uid, name, epoch) => Note {
+            HomeNote::Superseded(uid, name, epoch) => NewEvent {
                 kind: Normal,
                 reason: "HomeGaveUp",
                 object_kind: "App",
@@ -207,26 +212,26 @@ impl HomeEffects {
                     epoch.owner, epoch.number
                 ),
             },
-            HomeNote::GaveWay(uid, rival) => {
+            HomeNote::LostNameConflict(uid, rival) => {
                 let (home, theirs) = (rival.epoch.owner, rival.uid);
                 let message =
                     format!("app {uid} is deleted: home {home} has taken its name earlier, for app {theirs}");
-                Note { kind: Warning, ..app("NameTaken", rival.name.to_string(), message) }
+                NewEvent { kind: Warning, ..app("NameTaken", rival.name.to_string(), message) }
             }
             HomeNote::CaughtUp(uid, name) => {
                 let message = format!(
                     "the journal was older than what others know of app {uid}, as after a restore: theirs counts"
                 );
-                Note { kind: Warning, ..app("JournalBehind", name.to_string(), message) }
+                NewEvent { kind: Warning, ..app("JournalBehind", name.to_string(), message) }
             }
             HomeNote::TookOver(uid, name, before) => {
                 let message = format!(
                     "by an operator's word this hub speaks for app {uid} in place of {}",
                     before.owner
                 );
-                Note { kind: Warning, ..app("AppTakenOver", name.to_string(), message) }
+                NewEvent { kind: Warning, ..app("AppTakenOver", name.to_string(), message) }
             }
-            HomeNote::BrakeEngaged(missing) => Note {
+            HomeNote::BrakeEngaged(missing) => NewEvent {
                 kind: Warning,
                 reason: "BrakeEngaged",
                 object_kind: "Home",
@@ -234,10 +239,10 @@ impl HomeEffects {
                 message: format!(
                     "{} of {} clusters are silent at once, so this home may be the one that is cut off: none counts as \
                      lost until enough are heard again, or an operator says `codeco brake release CLUSTER`",
-                    missing.silent, missing.of
+                    missing.silent, missing.total
                 ),
             },
-            HomeNote::BrakeReleased => Note {
+            HomeNote::BrakeReleased => NewEvent {
                 kind: Normal,
                 reason: "BrakeReleased",
                 object_kind: "Home",
@@ -248,7 +253,7 @@ impl HomeEffects {
             HomeNote::Unplaceable(id, why) => {
                 replica(Warning, "Unplaceable", &id, format!("no cluster can run it: {why}"))
             }
-            HomeNote::Stays(id, why) => replica(
+            HomeNote::CannotMigrate(id, why) => replica(
                 Warning,
                 "Unplaceable",
                 &id,

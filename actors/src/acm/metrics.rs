@@ -16,7 +16,7 @@ use crate::clock::boot_now;
 use crate::process::{Member, Metric, MetricKind};
 use crate::swm::actor::ask;
 
-const HEARD: &str = "cluster_heard_seconds";
+const LEAD_AGE_METRIC: &str = "cluster_heard_seconds";
 
 /// Returns the metrics of clusters.
 #[must_use]
@@ -28,7 +28,7 @@ pub fn cluster_metrics(member: &Member) -> Vec<Metric> {
     }
     let mut metrics = of_clusters([&own], now);
     // The time since the lead's last report is meaningless on the lead itself.
-    metrics.retain(|metric| metric.name != HEARD);
+    metrics.retain(|metric| metric.name != LEAD_AGE_METRIC);
     metrics
 }
 
@@ -60,7 +60,7 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
         gauge("cluster_nodes_ready", "Nodes of a cluster that take work.", |view, _| {
             view.cluster().map_or(0.0, |fact| f64::from(fact.nodes_ready))
         }),
-        gauge(HEARD, "Time since a hub has last heard a cluster's lead.", |view, now| {
+        gauge(LEAD_AGE_METRIC, "Time since a hub has last heard a cluster's lead.", |view, now| {
             view.age(now).as_f64() / 1e6
         }),
         gauge(

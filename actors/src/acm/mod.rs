@@ -1,7 +1,8 @@
 //! Advanced Cluster Management: accepts applications, turns users' intents into constraints, and reports
 //! status.
 //!
-//! Any member can host it: a hub does, and so does every agent, so that a cluster that is cut off still answers.
+//! Any member can host it: a hub does, and so does every agent, so that a cluster that is cut off still
+//! answers.
 //!
 //! | module | concept |
 //! |---|---|
@@ -24,7 +25,7 @@ pub mod answers;
 pub mod api;
 pub mod apps;
 pub mod clusters;
-pub mod doubles;
+pub mod duplicates;
 pub mod fleet;
 pub mod home;
 pub mod metrics;

@@ -9,9 +9,9 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use super::api::{ApiServer, ApiTokens, Limits, Refusals, Refused, tls_config};
+use super::api::{ApiServer, ApiTokens, Limits, RefusalReport, Refusals, tls_config};
 use super::fleet::Fleet;
-use crate::evidence::Note;
+use crate::evidence::NewEvent;
 use crate::process::{Member, Metric, MetricKind};
 
 /// Serves the API on `listener` until `stop` becomes true. Each refusal is counted and becomes an event.
@@ -28,7 +28,7 @@ pub fn serve_api(
 ) -> Result<(JoinHandle<()>, Arc<Refusals>), rustls::Error> {
     let (refusals, refused) = Refusals::new();
     let refusals = Arc::new(refusals);
-    tokio::spawn(note_api_refusals(refused, Arc::clone(&refusals), Arc::clone(member)));
+    tokio::spawn(report_api_refusals(refused, Arc::clone(&refusals), Arc::clone(member)));
     let name = member.commons.own.cluster().map_or(member.name.clone(), |c| format!("{c}/{}", member.name));
     let server =
         ApiServer::new(tls_config(slot)?, fleet, tokens, Arc::clone(&refusals), Limits::default(), name);
@@ -48,42 +48,42 @@ pub fn refusals_metric(refusals: &Refusals) -> Metric {
         name: "api_refusals",
         help: "API requests and connections refused.",
         kind: MetricKind::Counter,
-        samples: counts.map(|(reason, n)| (vec![("reason", reason.word().to_owned())], n as f64)).collect(),
+        samples: counts.map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64)).collect(),
     }
 }
 
 /// Emits an event for each new refusal. Repeats within a minute only increase the event's count.
-async fn note_api_refusals(
-    mut refused: mpsc::Receiver<Refused>,
+async fn report_api_refusals(
+    mut refused: mpsc::Receiver<RefusalReport>,
     refusals: Arc<Refusals>,
     member: Arc<Member>,
 ) {
-    let tell = |refusal: Refused, times: u64| {
+    let emit = |refusal: RefusalReport, times: u64| {
         let who = refusal.name.as_deref().map_or(String::new(), |name| format!(" as {name}"));
-        let note = Note {
+        let note = NewEvent {
             kind: EventType::Warning,
             reason: "RequestRefused",
             object_kind: "Peer",
             object: refusal.peer.to_string(),
-            message: format!("{}{who}: {}", refusal.reason.word(), refusal.route),
+            message: format!("{}{who}: {}", refusal.reason.as_str(), refusal.route),
         };
-        member.events.tell_times(note, times);
+        member.events.record_times(note, times);
     };
-    let mut look = tokio::time::interval(Duration::from_secs(1));
-    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    let mut ticker = tokio::time::interval(Duration::from_secs(1));
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         tokio::select! {
             refusal = refused.recv() => match refusal {
                 Some(refusal) => {
                     let times = refusal.unreported + 1;
-                    tell(refusal, times);
+                    emit(refusal, times);
                 }
                 None => return,
             },
-            _ = look.tick() => {
+            _ = ticker.tick() => {
                 for repeat in refusals.take_repeats() {
                     let times = repeat.unreported;
-                    tell(repeat, times);
+                    emit(repeat, times);
                 }
             }
         }

@@ -4,7 +4,7 @@ use codeco_protocol::units::MicroJoules;
 
 /// The kind of a counter: determines its initial value and the meaning of a decrease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum CounterKind {
     /// Starts at zero each time its source starts.
     FromZero,
     /// A hardware register: starts at any value, outlives the process that reads it, and wraps to zero after
@@ -14,12 +14,12 @@ pub enum Kind {
 
 /// Returns the energy used between two readings of a counter, or `None` if it decreased and the amount is
 /// unknown.
-pub(super) fn grown(kind: Kind, last: MicroJoules, now: MicroJoules) -> Option<MicroJoules> {
+pub(super) fn increase(kind: CounterKind, last: MicroJoules, now: MicroJoules) -> Option<MicroJoules> {
     match (now.checked_sub(last), kind) {
         (Some(grown), _) => Some(grown),
         // The source restarted. Energy counted between the last reading and the restart is lost.
-        (None, Kind::FromZero) => Some(now),
-        (None, Kind::Register(largest)) => Some(largest?.checked_sub(last)?.saturating_add(now)),
+        (None, CounterKind::FromZero) => Some(now),
+        (None, CounterKind::Register(largest)) => Some(largest?.checked_sub(last)?.saturating_add(now)),
     }
 }
 
@@ -29,12 +29,13 @@ mod tests {
 
     #[test]
     fn counter_that_goes_back_was_started_again_or_has_wrapped() {
-        let grown = |kind, last, now| grown(kind, MicroJoules(last), MicroJoules(now)).map(|energy| energy.0);
-        assert_eq!(grown(Kind::FromZero, 100, 130), Some(30));
-        assert_eq!(grown(Kind::FromZero, 100, 30), Some(30));
-        let register = Kind::Register(Some(MicroJoules(1_000)));
+        let grown =
+            |kind, last, now| increase(kind, MicroJoules(last), MicroJoules(now)).map(|energy| energy.0);
+        assert_eq!(grown(CounterKind::FromZero, 100, 130), Some(30));
+        assert_eq!(grown(CounterKind::FromZero, 100, 30), Some(30));
+        let register = CounterKind::Register(Some(MicroJoules(1_000)));
         assert_eq!(grown(register, 990, 30), Some(40));
-        assert_eq!(grown(Kind::Register(None), 990, 30), None, "unknown, not 30");
+        assert_eq!(grown(CounterKind::Register(None), 990, 30), None, "unknown, not 30");
         assert_eq!(grown(register, 2_000, 30), None, "it cannot have been there");
     }
 }

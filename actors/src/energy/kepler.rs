@@ -15,7 +15,7 @@ use std::io::BufRead;
 
 use codeco_protocol::units::MicroJoules;
 
-use super::counter::Kind;
+use super::counter::CounterKind;
 use super::meter::{PodName, Zone};
 
 /// Maximum size of a response, in bytes.
@@ -29,8 +29,8 @@ const COUNTERS_MAX: usize = 128;
 
 const NODE: &str = "kepler_node_cpu_joules_total";
 const POD: &str = "kepler_pod_cpu_joules_total";
-const CONTAINER_BEFORE: &str = "kepler_container_joules_total";
-const NODE_BEFORE: [(&str, &str); 4] = [
+const LEGACY_CONTAINER: &str = "kepler_container_joules_total";
+const LEGACY_NODE: [(&str, &str); 4] = [
     ("kepler_node_package_joules_total", "package"),
     ("kepler_node_dram_joules_total", "dram"),
     ("kepler_node_other_joules_total", "other"),
@@ -99,11 +99,11 @@ pub fn read_kepler(
             NODE => {
                 let (zone, path) = (sample.label("zone"), sample.label("path"));
                 let path = path.rsplit('/').next().unwrap_or_default();
-                let kind = Kind::Register(largest(path));
+                let kind = CounterKind::Register(largest(path));
                 let name = format!("{zone} {path}");
-                zones.insert((part(&zone), name.clone()), Zone { name, value: sample.value, kind });
+                zones.insert((zone_type(&zone), name.clone()), Zone { name, value: sample.value, kind });
             }
-            POD | CONTAINER_BEFORE => {
+            POD | LEGACY_CONTAINER => {
                 found.has_pods = true;
                 let space = if sample.name == POD { "pod_namespace" } else { "container_namespace" };
                 let pod = PodName { namespace: sample.label(space), name: sample.label("pod_name") };
@@ -114,18 +114,18 @@ pub fn read_kepler(
                 let (zone, container) = (sample.label("zone"), sample.label("container_id"));
                 let counters = pods.entry(pod).or_default();
                 // A pod that has just ended may be listed twice, with different `state` labels.
-                let known = counters.entry((part(&zone), zone + &container)).or_default();
+                let known = counters.entry((zone_type(&zone), zone + &container)).or_default();
                 *known = sample.value.max(*known);
                 if counters.len() > COUNTERS_MAX {
                     return Err(problem(format!("more than {COUNTERS_MAX} counters of one pod")));
                 }
             }
             _ => {
-                let Some((_, zone)) = NODE_BEFORE.iter().find(|(name, _)| *name == sample.name) else {
+                let Some((_, zone)) = LEGACY_NODE.iter().find(|(name, _)| *name == sample.name) else {
                     continue;
                 };
                 let name = format!("{zone} {} {}", sample.label("package"), sample.label("mode"));
-                let counted = Zone { name: name.clone(), value: sample.value, kind: Kind::FromZero };
+                let counted = Zone { name: name.clone(), value: sample.value, kind: CounterKind::FromZero };
                 zones.insert(((*zone).to_owned(), name), counted);
             }
         }
@@ -156,7 +156,7 @@ pub fn read_kepler(
 }
 
 /// Returns the zone's name without its socket number: `package-1` becomes `package`.
-fn part(zone: &str) -> String {
+fn zone_type(zone: &str) -> String {
     let number = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit());
     let name = zone.rsplit_once('-').filter(|(_, end)| number(end)).map_or(zone, |(name, _)| name);
     name.to_lowercase()
@@ -274,9 +274,10 @@ kepler_pod_cpu_joules_total{node_name="n",pod_id="2",pod_name="dns",pod_namespac
 "#,
         )
         .unwrap();
-        let zones: Vec<(u64, Kind)> = found.zones.iter().map(|zone| (zone.value.0, zone.kind)).collect();
-        let package = Kind::Register(Some(MicroJoules(262_143_328_850)));
-        assert_eq!(zones, [(2_500_000, Kind::Register(None)), (1_234_567_890_123, package)]);
+        let zones: Vec<(u64, CounterKind)> =
+            found.zones.iter().map(|zone| (zone.value.0, zone.kind)).collect();
+        let package = CounterKind::Register(Some(MicroJoules(262_143_328_850)));
+        assert_eq!(zones, [(2_500_000, CounterKind::Register(None)), (1_234_567_890_123, package)]);
         let counted: Vec<u64> = found.pods[&pod("web")].values().map(|energy| energy.0).collect();
         assert_eq!(counted, [2_000_000, 10_000_001], "to the microjoule, and an ended pod once");
         assert_eq!(found.pods.len(), 1, "pods of others do not matter");

@@ -12,13 +12,13 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::units::{BootTime, MicroJoules, Micros, MilliCpu, MilliWatts};
 use codeco_protocol::wire::WireMessage;
 
-use super::counter::{Kind, grown};
+use super::counter::{CounterKind, increase};
 
 /// Maximum number of tracked pods; more than kubelet runs on a node.
 const PODS_MAX: usize = 2_048;
 /// Number of readings for which an ended pod is still tracked: Kepler reports its final count only after it
 /// ends.
-const AFTER_END: u32 = 4;
+const READINGS_AFTER_END: u32 = 4;
 /// For a source that reports power, a longer pause between readings is not counted as running time.
 const PAUSE_MAX: Micros = Micros::from_secs(600);
 
@@ -39,21 +39,21 @@ pub struct Zone {
     /// Current value of the counter.
     pub value: MicroJoules,
     /// Determines how a decrease is interpreted.
-    pub kind: Kind,
+    pub kind: CounterKind,
 }
 
 /// A node's consumption as reported by a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Drawn {
+pub enum NodeConsumption {
     /// Cumulative counters, one per zone.
-    Counted(Vec<Zone>),
+    Counters(Vec<Zone>),
     /// Power since the last reading.
     Power(MilliWatts),
 }
 
 /// A running replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Run {
+pub struct MeteredReplica {
     /// The replica's application.
     pub app: AppUid,
     /// Namespace and name of the application.
@@ -72,11 +72,11 @@ pub struct Reading {
     /// The source that was read.
     pub source: EnergySource,
     /// The node's consumption.
-    pub node: Drawn,
+    pub node: NodeConsumption,
     /// Counters of each pod, keyed by zone and container.
     pub pods: BTreeMap<PodName, BTreeMap<String, MicroJoules>>,
     /// The running replicas.
-    pub runs: Vec<Run>,
+    pub replicas: Vec<MeteredReplica>,
     /// The node's CPU capacity.
     pub capacity: MilliCpu,
 }
@@ -91,7 +91,7 @@ pub struct AppAccount {
     /// Total energy used.
     pub energy: MicroJoules,
     /// Sequence number of the last reading that included the application.
-    seen: u64,
+    last_reading: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -143,13 +143,13 @@ impl Meter {
 
     /// Returns `true` if the pod's counters are tracked.
     #[must_use]
-    pub fn follows(&self, pod: &PodName) -> bool {
+    pub fn is_tracking(&self, pod: &PodName) -> bool {
         self.pods.contains_key(pod)
     }
 
     /// Records a reading and returns the node's power since the previous one, if known. Ignores a reading
     /// that is not newer than the last.
-    pub fn take(&mut self, reading: &Reading) -> Option<MilliWatts> {
+    pub fn record(&mut self, reading: &Reading) -> Option<MilliWatts> {
         if self.at.is_some_and(|at| reading.at <= at) {
             return None;
         }
@@ -162,24 +162,24 @@ impl Meter {
         let span = before.map(|before| reading.at.since(before));
         let (used, whole) = self.used(&reading.node, span);
         *self.node.entry(reading.source).or_default() += used;
-        self.follow(reading);
+        self.track_pods(reading);
         self.count_pods(reading);
-        self.split(reading, used);
-        self.forget();
+        self.split_by_cpu_request(reading, used);
+        self.evict_oldest();
         // Some virtual machines expose counters that never advance; zero power is not a measurement.
         used.over(span?).filter(|power| whole && power.0 > 0)
     }
 
     /// Returns the energy the node used since the last reading, and `true` if that figure is complete.
-    fn used(&mut self, drawn: &Drawn, span: Option<Micros>) -> (MicroJoules, bool) {
+    fn used(&mut self, drawn: &NodeConsumption, span: Option<Micros>) -> (MicroJoules, bool) {
         let zones = match drawn {
-            Drawn::Power(power) => {
+            NodeConsumption::Power(power) => {
                 let span = span.unwrap_or_default();
                 let worked = span <= PAUSE_MAX;
                 self.gaps += u64::from(!worked);
                 return if worked { (power.during(span), true) } else { (MicroJoules(0), false) };
             }
-            Drawn::Counted(zones) => zones,
+            NodeConsumption::Counters(zones) => zones,
         };
         let (mut used, mut whole) = (MicroJoules(0), true);
         for zone in zones {
@@ -187,7 +187,7 @@ impl Meter {
                 whole = false;
                 continue;
             };
-            match grown(zone.kind, last, zone.value) {
+            match increase(zone.kind, last, zone.value) {
                 Some(grown) => used += grown,
                 None => (whole, self.gaps) = (false, self.gaps + 1),
             }
@@ -196,9 +196,9 @@ impl Meter {
     }
 
     /// Tracks each pod from before its first count until after its last.
-    fn follow(&mut self, reading: &Reading) {
+    fn track_pods(&mut self, reading: &Reading) {
         self.pods.values_mut().for_each(|pod| pod.ended += 1);
-        for run in &reading.runs {
+        for run in &reading.replicas {
             let Some(name) = &run.pod else { continue };
             if let Some(pod) = self.pods.get_mut(name) {
                 pod.ended = 0;
@@ -207,7 +207,7 @@ impl Meter {
                 self.pods.insert(name.clone(), pod);
             }
         }
-        self.pods.retain(|_, pod| pod.ended <= AFTER_END);
+        self.pods.retain(|_, pod| pod.ended <= READINGS_AFTER_END);
     }
 
     /// Credits pod counters to their applications. A pod's counters start at zero, so its first value counts
@@ -219,7 +219,7 @@ impl Meter {
             let mut sum = MicroJoules(0);
             for (counter, value) in counts {
                 let last = pod.counts.insert(counter.clone(), *value).unwrap_or_default();
-                sum += grown(Kind::FromZero, last, *value).unwrap_or_default();
+                sum += increase(CounterKind::FromZero, last, *value).unwrap_or_default();
             }
             used.push((pod.app, pod.name.clone(), sum));
         }
@@ -230,10 +230,10 @@ impl Meter {
 
     /// Attributes the node's energy to replicas without pod counters, in proportion to their CPU requests.
     /// The share of unrequested CPU goes to no application.
-    fn split(&mut self, reading: &Reading, used: MicroJoules) {
+    fn split_by_cpu_request(&mut self, reading: &Reading, used: MicroJoules) {
         // Kepler's node counters are the CPU's RAPL registers.
         let source = reading.source.max(EnergySource::Rapl);
-        for run in reading.runs.iter().filter(|run| run.pod.is_none()) {
+        for run in reading.replicas.iter().filter(|run| run.pod.is_none()) {
             let part = u128::from(used.0) * u128::from(run.cpu.0.min(reading.capacity.0));
             let part = part.checked_div(u128::from(reading.capacity.0)).unwrap_or(0);
             let part = MicroJoules(u64::try_from(part).unwrap_or(u64::MAX));
@@ -246,16 +246,17 @@ impl Meter {
 
     fn credit(&mut self, app: AppUid, name: &(String, String), source: EnergySource, energy: MicroJoules) {
         let (namespace, name) = name.clone();
-        let fresh = AppAccount { namespace, name, energy: MicroJoules(0), seen: 0 };
+        let fresh = AppAccount { namespace, name, energy: MicroJoules(0), last_reading: 0 };
         let account = self.apps.entry((app, source)).or_insert(fresh);
         account.energy += energy;
-        account.seen = self.readings;
+        account.last_reading = self.readings;
     }
 
     /// Evicts the least recently seen applications while there are too many.
-    fn forget(&mut self) {
+    fn evict_oldest(&mut self) {
         while self.apps.len() > APPS_METERED_MAX {
-            let oldest = self.apps.iter().min_by_key(|(_, account)| account.seen).map(|(key, _)| *key);
+            let oldest =
+                self.apps.iter().min_by_key(|(_, account)| account.last_reading).map(|(key, _)| *key);
             let Some(oldest) = oldest else { return };
             self.apps.remove(&oldest);
         }

@@ -17,11 +17,11 @@
 mod counter;
 mod kepler;
 mod meter;
-mod news;
 mod range;
+mod throttle;
 
-pub use counter::Kind;
+pub use counter::CounterKind;
 pub use kepler::{BODY_MAX, Exposition, KeplerError, read_kepler};
-pub use meter::{AppAccount, Drawn, Meter, PodName, Reading, Run, Zone};
-pub use news::News;
+pub use meter::{AppAccount, Meter, MeteredReplica, NodeConsumption, PodName, Reading, Zone};
 pub use range::{PowerRange, power_at};
+pub use throttle::EnergyThrottle;

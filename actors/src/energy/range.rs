@@ -5,14 +5,14 @@ use codeco_protocol::units::MilliWatts;
 /// Number of load bins; each covers a tenth.
 const BINS: usize = 10;
 /// Cap on the sample count of a running mean, so that the mean keeps adapting.
-const MEMORY: f64 = 200.0;
+const SAMPLES_MAX: f64 = 200.0;
 /// Minimum spread of the observed loads for fitting a line.
 const SPREAD: f64 = 0.3;
 /// Idle power as a share of full-load power, assumed until a line can be fitted. It is the median of
 /// published results (`codeco-bench power`).
 const IDLE_SHARE: f64 = 0.25;
 /// Minimum relative change for publishing a new range.
-const NEWS: f64 = 0.1;
+const CHANGE_MIN: f64 = 0.1;
 
 /// Returns the power at `load`, interpolated linearly between idle and full load. `codeco-bench power` checks
 /// this model against published results of about 700 machines: the error in mean power over all loads is 5 %
@@ -35,7 +35,7 @@ struct Bin {
 #[derive(Debug, Clone, Default)]
 pub struct PowerRange {
     bins: [Bin; BINS],
-    told: Option<(f64, f64)>,
+    published: Option<(f64, f64)>,
 }
 
 impl PowerRange {
@@ -46,7 +46,7 @@ impl PowerRange {
             return;
         }
         let bin = &mut self.bins[((load * BINS as f64) as usize).min(BINS - 1)];
-        bin.count = (bin.count + 1.0).min(MEMORY);
+        bin.count = (bin.count + 1.0).min(SAMPLES_MAX);
         bin.load += (load - bin.load) / bin.count;
         bin.watts += (power.as_f64() / 1e3 - bin.watts) / bin.count;
     }
@@ -80,11 +80,14 @@ impl PowerRange {
     /// Counters cover the CPU and memory, but not fans, disks and losses. So if an operator has `declared`
     /// the whole machine's idle power, the counters supply only the increase under load.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-    pub fn tell(&mut self, declared: Option<(MilliWatts, MilliWatts)>) -> Option<(MilliWatts, MilliWatts)> {
+    pub fn estimate(
+        &mut self,
+        declared: Option<(MilliWatts, MilliWatts)>,
+    ) -> Option<(MilliWatts, MilliWatts)> {
         let (idle, full) = self.fit()?;
-        let off = |told: f64, now: f64| (told - now).abs() > NEWS * told;
-        let told = self.told.filter(|told| !off(told.0, idle) && !off(told.1, full));
-        let (idle, full) = *self.told.insert(told.unwrap_or((idle, full)));
+        let off = |told: f64, now: f64| (told - now).abs() > CHANGE_MIN * told;
+        let told = self.published.filter(|told| !off(told.0, idle) && !off(told.1, full));
+        let (idle, full) = *self.published.insert(told.unwrap_or((idle, full)));
         let milliwatts = |watts: f64| MilliWatts((watts * 1e3).round() as u64);
         let idle_known = declared.map_or(milliwatts(idle), |(idle, _)| idle);
         Some((idle_known, idle_known + milliwatts(full - idle)))
@@ -102,14 +105,14 @@ mod tests {
     #[test]
     fn range_follows_from_power_at_different_loads() {
         let mut range = PowerRange::default();
-        assert_eq!(range.tell(None), None, "nothing measured");
+        assert_eq!(range.estimate(None), None, "nothing measured");
         for (load, power) in [(0.1, 30), (0.5, 70), (0.9, 110), (0.5, 70)] {
             range.learn(load, watts(power));
         }
-        let (idle, full) = range.tell(None).unwrap();
+        let (idle, full) = range.estimate(None).unwrap();
         assert!(idle.0.abs_diff(20_000) < 10 && full.0.abs_diff(120_000) < 10, "{idle:?} {full:?}");
         // The counters do not cover the rest of the machine.
-        let (idle, full) = range.tell(Some((watts(60), watts(100)))).unwrap();
+        let (idle, full) = range.estimate(Some((watts(60), watts(100)))).unwrap();
         assert!(idle == watts(60) && full.0.abs_diff(160_000) < 10, "{idle:?} {full:?}");
     }
 
@@ -117,17 +120,17 @@ mod tests {
     fn range_of_a_node_whose_load_never_changes_is_that_of_a_typical_one_with_its_power() {
         let mut range = PowerRange::default();
         range.learn(0.2, watts(40));
-        assert_eq!(range.tell(None), Some((watts(25), watts(100))));
+        assert_eq!(range.estimate(None), Some((watts(25), watts(100))));
     }
 
     #[test]
     fn range_is_told_anew_only_when_it_is_off_by_a_tenth() {
         let mut range = PowerRange::default();
         range.learn(1.0, watts(100));
-        let told = range.tell(None);
+        let told = range.estimate(None);
         range.learn(1.0, watts(110));
-        assert_eq!(range.tell(None), told, "105 W are no news");
+        assert_eq!(range.estimate(None), told, "105 W are no news");
         (0..9).for_each(|_| range.learn(1.0, watts(200)));
-        assert_ne!(range.tell(None), told);
+        assert_ne!(range.estimate(None), told);
     }
 }

@@ -17,7 +17,7 @@ use super::ring::RingFile;
 use crate::clock::wall_now;
 
 /// Maximum number of decisions in memory.
-const KEPT: usize = 2_000;
+const DECISIONS_MAX: usize = 2_000;
 /// Bytes of one segment on disk.
 const SEGMENT: u64 = 4 << 20;
 /// Name and version of the placement policy; changes whenever the decision logic does.
@@ -28,7 +28,7 @@ pub const POLICY: &str = "weighted-parts/2";
 pub fn decision_view(decision: &Decision) -> DecisionView {
     let ranking = &decision.ranking;
     let feasible: Vec<&score::Candidate> =
-        ranking.candidates.iter().filter(|candidate| candidate.obstacle.is_none()).collect();
+        ranking.candidates.iter().filter(|candidate| candidate.filter_reason.is_none()).collect();
     let others = decision.chosen.iter().flat_map(|chosen| feasible.iter().filter(move |c| c.name != *chosen));
     let runner_up = others.map(|candidate| candidate.name.clone()).next();
     DecisionView {
@@ -87,14 +87,14 @@ fn candidate_view(candidate: &score::Candidate, level: Level) -> Candidate {
         })
         .collect();
     let bid = (level == Level::Cluster).then(|| bid_of(candidate)).flatten();
-    let total = candidate.obstacle.is_none().then_some(candidate.total);
-    let filtered_by = candidate.obstacle.as_ref().map(ToString::to_string);
+    let total = candidate.filter_reason.is_none().then_some(candidate.total);
+    let filtered_by = candidate.filter_reason.as_ref().map(ToString::to_string);
     Candidate { name: candidate.name.clone(), total, parts, filtered_by, bid }
 }
 
 fn bid_of(candidate: &score::Candidate) -> Option<Bid> {
     let plain = |answer| Some(Bid { answer, age_ms: None, total: None });
-    match candidate.obstacle.as_ref().map(ToString::to_string) {
+    match candidate.filter_reason.as_ref().map(ToString::to_string) {
         None => {
             let total = candidate.parts.iter().find(|part| part.name == "bid").map(|part| part.raw);
             Some(Bid { answer: BidAnswer::Yes, age_ms: None, total })
@@ -108,7 +108,7 @@ fn bid_of(candidate: &score::Candidate) -> Option<Bid> {
 fn filters(candidates: &[score::Candidate]) -> Vec<FilterCount> {
     let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for candidate in candidates {
-        if let Some(obstacle) = &candidate.obstacle {
+        if let Some(obstacle) = &candidate.filter_reason {
             by_reason.entry(obstacle.to_string()).or_default().push(candidate.name.clone());
         }
     }
@@ -177,18 +177,18 @@ impl DecisionLog {
     #[must_use]
     pub fn open(path: &Path) -> Self {
         let (file, old) = RingFile::open::<DecisionView>(path, SEGMENT);
-        let skip = old.len().saturating_sub(KEPT);
+        let skip = old.len().saturating_sub(DECISIONS_MAX);
         Self { inner: Arc::new(Mutex::new((old.into_iter().skip(skip).collect(), file))) }
     }
 
     /// Appends a decision to the log and returns its id.
-    pub fn keep(&self, decision: &Decision) -> DecisionId {
+    pub fn append(&self, decision: &Decision) -> DecisionId {
         let view = decision_view(decision);
         let id = view.id;
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         inner.1.push(&view);
         inner.0.push_back(view);
-        if inner.0.len() > KEPT {
+        if inner.0.len() > DECISIONS_MAX {
             inner.0.pop_front();
         }
         id

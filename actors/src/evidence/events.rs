@@ -12,7 +12,7 @@ use super::ring::RingFile;
 use crate::clock::wall_now;
 
 /// Maximum number of events in memory.
-const KEPT: usize = 2_000;
+const EVENTS_MAX: usize = 2_000;
 /// Bytes of one segment on disk.
 const SEGMENT: u64 = 1 << 20;
 /// An identical event within this interval is counted as a repeat.
@@ -20,7 +20,7 @@ const REPEAT_MS: u64 = 60_000;
 
 /// An event to be recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Note {
+pub struct NewEvent {
     /// Normal or warning.
     pub kind: EventType,
     /// One word in camel case, as in Kubernetes.
@@ -49,7 +49,7 @@ struct Inner {
 /// Events by sequence number, oldest first, each with a digest of its content.
 #[derive(Debug, Default)]
 struct Events {
-    kept: BTreeMap<u64, (u64, EventView)>,
+    by_number: BTreeMap<u64, (u64, EventView)>,
     /// Sequence number of the newest event for each digest, so that finding a repeat needs no scan.
     newest: HashMap<u64, u64>,
     next: u64,
@@ -57,11 +57,11 @@ struct Events {
 
 impl Events {
     fn push(&mut self, digest: u64, event: EventView) {
-        self.kept.insert(self.next, (digest, event));
+        self.by_number.insert(self.next, (digest, event));
         self.newest.insert(digest, self.next);
         self.next += 1;
-        if self.kept.len() > KEPT
-            && let Some((number, (digest, _))) = self.kept.pop_first()
+        if self.by_number.len() > EVENTS_MAX
+            && let Some((number, (digest, _))) = self.by_number.pop_first()
             && self.newest.get(&digest) == Some(&number)
         {
             self.newest.remove(&digest);
@@ -70,12 +70,12 @@ impl Events {
 
     /// Returns the newest event with this digest.
     fn newest(&mut self, digest: u64) -> Option<&mut EventView> {
-        self.kept.get_mut(self.newest.get(&digest)?).map(|(_, event)| event)
+        self.by_number.get_mut(self.newest.get(&digest)?).map(|(_, event)| event)
     }
 
     /// Removes and returns the newest event with this digest.
     fn take(&mut self, digest: u64) -> Option<EventView> {
-        self.kept.remove(&self.newest.remove(&digest)?).map(|(_, event)| event)
+        self.by_number.remove(&self.newest.remove(&digest)?).map(|(_, event)| event)
     }
 }
 
@@ -89,7 +89,7 @@ impl EventLog {
             let digest = digest(&event.reason, &event.object, &event.message);
             // A later line for the same event carries the updated count.
             let same = events.newest(digest);
-            match same.filter(|same| same.first_at == event.first_at && says_the_same(same, &event)) {
+            match same.filter(|same| same.first_at == event.first_at && has_same_content(same, &event)) {
                 Some(same) => *same = event,
                 None => events.push(digest, event),
             }
@@ -98,16 +98,16 @@ impl EventLog {
     }
 
     /// Records an event.
-    pub fn tell(&self, note: Note) {
-        self.tell_at(wall_now(), note, 1);
+    pub fn record(&self, note: NewEvent) {
+        self.record_at(wall_now(), note, 1);
     }
 
     /// Records an event that happened `times` times.
-    pub fn tell_times(&self, note: Note, times: u64) {
-        self.tell_at(wall_now(), note, times);
+    pub fn record_times(&self, note: NewEvent, times: u64) {
+        self.record_at(wall_now(), note, times);
     }
 
-    fn tell_at(&self, now: WallTime, note: Note, times: u64) {
+    fn record_at(&self, now: WallTime, note: NewEvent, times: u64) {
         let object = EventObject { kind: note.object_kind.to_owned(), name: note.object };
         let digest = digest(note.reason, &object, &note.message);
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
@@ -159,7 +159,7 @@ impl EventLog {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .events
-            .kept
+            .by_number
             .values()
             .map(|(_, event)| event.clone())
             .collect()
@@ -172,7 +172,7 @@ fn digest(reason: &str, object: &EventObject, message: &str) -> u64 {
     hasher.finish()
 }
 
-fn says_the_same(one: &EventView, other: &EventView) -> bool {
+fn has_same_content(one: &EventView, other: &EventView) -> bool {
     (&one.reason, &one.object, &one.message) == (&other.reason, &other.object, &other.message)
 }
 
@@ -180,8 +180,8 @@ fn says_the_same(one: &EventView, other: &EventView) -> bool {
 mod tests {
     use super::*;
 
-    fn note(message: &str) -> Note {
-        Note {
+    fn note(message: &str) -> NewEvent {
+        NewEvent {
             kind: EventType::Warning,
             reason: "ActorFailed",
             object_kind: "Actor",
@@ -195,10 +195,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("events.jsonl");
         let log = EventLog::open("n1", &path);
-        log.tell_at(WallTime(1_000), note("a"), 1);
-        log.tell_at(WallTime(2_000), note("b"), 1);
-        log.tell_at(WallTime(3_000), note("a"), 1);
-        log.tell_at(WallTime(3_000 + REPEAT_MS), note("a"), 1);
+        log.record_at(WallTime(1_000), note("a"), 1);
+        log.record_at(WallTime(2_000), note("b"), 1);
+        log.record_at(WallTime(3_000), note("a"), 1);
+        log.record_at(WallTime(3_000 + REPEAT_MS), note("a"), 1);
         let seen = |log: &EventLog| -> Vec<(String, u64)> {
             log.list().into_iter().map(|event| (event.message, event.count)).collect()
         };
@@ -215,14 +215,14 @@ mod tests {
     fn oldest_event_is_forgotten_and_begins_anew_when_it_comes_again() {
         let folder = tempfile::tempdir().unwrap();
         let log = EventLog::open("n1", &folder.path().join("events.jsonl"));
-        for number in 0..=KEPT {
-            log.tell_at(WallTime(1), note(&number.to_string()), 1);
+        for number in 0..=EVENTS_MAX {
+            log.record_at(WallTime(1), note(&number.to_string()), 1);
         }
         for again in ["0", "2"] {
-            log.tell_at(WallTime(2), note(again), 1);
+            log.record_at(WallTime(2), note(again), 1);
         }
         let list = log.list();
-        assert_eq!(list.len(), KEPT);
+        assert_eq!(list.len(), EVENTS_MAX);
         let newest: Vec<_> = list.iter().rev().take(2).map(|e| (e.message.as_str(), e.count)).collect();
         assert_eq!(newest, [("2", 2), ("0", 1)]);
     }

@@ -5,5 +5,5 @@ mod events;
 mod ring;
 
 pub use decisions::{DecisionLog, POLICY, decision_view, profile_of};
-pub use events::{EventLog, Note};
+pub use events::{EventLog, NewEvent};
 pub use ring::RingFile;

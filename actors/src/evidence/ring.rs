@@ -7,7 +7,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 
-use codeco_protocol::api::Line;
+use codeco_protocol::api::JsonLine;
 use serde::de::DeserializeOwned;
 
 /// Longest line read back.
@@ -37,10 +37,10 @@ impl RingFile {
     }
 
     /// Appends one item. Errors are logged and only lose history.
-    pub fn push(&mut self, item: &impl Line) {
+    pub fn push(&mut self, item: &impl JsonLine) {
         let Some(line) = item.to_line() else { return };
         if self.len + line.len() as u64 > self.segment_max {
-            self.turn();
+            self.rotate();
         }
         let Some(file) = &mut self.file else { return };
         match file.write_all(&line) {
@@ -52,7 +52,7 @@ impl RingFile {
         }
     }
 
-    fn turn(&mut self) {
+    fn rotate(&mut self) {
         if std::fs::rename(&self.path, older(&self.path)).is_ok() {
             self.file = File::create(&self.path).ok();
             self.len = 0;
@@ -86,7 +86,7 @@ mod tests {
 
     struct Number(u32);
 
-    impl Line for Number {
+    impl JsonLine for Number {
         fn to_line(&self) -> Option<Vec<u8>> {
             Some(format!("{}\n", self.0).into_bytes())
         }

@@ -30,7 +30,7 @@ impl Budget {
     }
 
     /// Consumes `amount` tokens; returns `false` if there are too few.
-    pub(super) fn take(&mut self, now: BootTime, amount: u64) -> bool {
+    pub(super) fn try_consume(&mut self, now: BootTime, amount: u64) -> bool {
         self.fill(now);
         let enough = self.left >= amount;
         if enough {
@@ -43,14 +43,14 @@ impl Budget {
 
     /// Returns `true` if the last refusal was the 1st, 2nd, 4th, 8th and so on. Only these are reported
     /// during a flood.
-    pub(super) fn is_to_be_told(&self) -> bool {
+    pub(super) fn should_report(&self) -> bool {
         self.refused.is_power_of_two()
     }
 
     /// Consumes `amount` tokens even if there are too few. Returns the time to wait in order to keep to the
     /// rate.
-    pub(super) fn take_or_wait(&mut self, now: BootTime, amount: u64) -> Option<Micros> {
-        if self.take(now, amount) {
+    pub(super) fn consume_or_delay(&mut self, now: BootTime, amount: u64) -> Option<Micros> {
+        if self.try_consume(now, amount) {
             return None;
         }
         let lacks = amount.saturating_sub(self.left);
@@ -66,23 +66,23 @@ mod tests {
     #[test]
     fn budget_used_up_is_refused_until_time_has_filled_it() {
         let mut budget = Budget::new(10, 20, BootTime(0));
-        let taken = (0..100).filter(|_| budget.take(BootTime(0), 1)).count();
+        let taken = (0..100).filter(|_| budget.try_consume(BootTime(0), 1)).count();
         assert_eq!(taken, 20);
-        assert!(!budget.take(BootTime(99_000), 1), "not yet one more");
-        assert!(budget.take(BootTime(100_000), 1) && !budget.take(BootTime(100_000), 1));
+        assert!(!budget.try_consume(BootTime(99_000), 1), "not yet one more");
+        assert!(budget.try_consume(BootTime(100_000), 1) && !budget.try_consume(BootTime(100_000), 1));
         assert_eq!(
-            (0..100).filter(|_| budget.take(BootTime(60_000_000), 1)).count(),
+            (0..100).filter(|_| budget.try_consume(BootTime(60_000_000), 1)).count(),
             20,
             "no more than its depth"
         );
-        assert!(budget.take(BootTime(60_100_000), 1), "steady takers lose nothing to rounding");
+        assert!(budget.try_consume(BootTime(60_100_000), 1), "steady takers lose nothing to rounding");
     }
 
     #[test]
     fn budget_that_waits_keeps_the_rate() {
         let mut budget = Budget::new(1_000, 1_000, BootTime(0));
-        assert_eq!(budget.take_or_wait(BootTime(0), 1_000), None);
-        assert_eq!(budget.take_or_wait(BootTime(0), 500), Some(Micros(500_000)));
-        assert!(budget.is_to_be_told());
+        assert_eq!(budget.consume_or_delay(BootTime(0), 1_000), None);
+        assert_eq!(budget.consume_or_delay(BootTime(0), 500), Some(Micros(500_000)));
+        assert!(budget.should_report());
     }
 }

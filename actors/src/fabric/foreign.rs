@@ -13,24 +13,24 @@ use codeco_protocol::gossip::{Hint, NOWHERE};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_transport::is_relayed;
 
-use super::commons::Commons;
+use super::shared_state::SharedState;
 
 /// Maximum number of clusters whose addresses are stored.
 const CLUSTERS_MAX: usize = 256;
 /// Maximum number of members stored for each cluster; the newest comes last.
 const MEMBERS_MAX: usize = 4;
 /// Maximum number of clusters to which connections are kept.
-pub(super) const KEPT_MAX: usize = 64;
+pub(super) const CONNECTED_CLUSTERS_MAX: usize = 64;
 
 /// Addresses of members of other clusters.
 #[derive(Debug, Default)]
-pub(super) struct Foreign {
+pub(super) struct ForeignAddresses {
     clusters: BTreeMap<ClusterName, Vec<(MemberId, SocketAddr)>>,
 }
 
-impl Foreign {
+impl ForeignAddresses {
     /// Stores a hint. Returns `true` if it is new.
-    fn take(&mut self, cluster: &ClusterName, member: MemberId, address: SocketAddr) -> bool {
+    fn insert(&mut self, cluster: &ClusterName, member: MemberId, address: SocketAddr) -> bool {
         if self.clusters.len() >= CLUSTERS_MAX && !self.clusters.contains_key(cluster) {
             return false;
         }
@@ -47,20 +47,20 @@ impl Foreign {
     }
 }
 
-impl Commons {
+impl SharedState {
     /// Stores address hints about members of other clusters.
-    pub(super) fn take_foreign(&self, hints: &[Hint]) {
+    pub(super) fn add_foreign_hints(&self, hints: &[Hint]) {
         let mut news = false;
         let mut foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
         for Hint { identity, address } in hints {
             let Some(cluster) = identity.cluster() else { continue };
             if Some(cluster) != self.own.cluster() {
-                news |= foreign.take(cluster, identity.id, *address);
+                news |= foreign.insert(cluster, identity.id, *address);
             }
         }
         drop(foreign);
         if news {
-            self.touch_roster();
+            self.notify_address_change();
         }
     }
 
@@ -110,7 +110,11 @@ impl Commons {
             leads.filter_map(|view| view.cluster().map(|fact| fact.cluster.clone())).collect()
         });
         let foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
-        let missing = foreign.clusters.iter().filter(|(cluster, _)| !led.contains(cluster)).take(KEPT_MAX);
+        let missing = foreign
+            .clusters
+            .iter()
+            .filter(|(cluster, _)| !led.contains(cluster))
+            .take(CONNECTED_CLUSTERS_MAX);
         missing
             .flat_map(|(cluster, members)| {
                 let absent = members.iter().filter(|(id, _)| !links.contains_key(id));
@@ -133,20 +137,20 @@ mod tests {
 
     #[test]
     fn foreign_addresses_are_bounded_and_the_newest_word_on_a_member_or_an_address_counts() {
-        let mut foreign = Foreign::default();
+        let mut foreign = ForeignAddresses::default();
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
         let cluster = ClusterName::new("west").unwrap();
-        assert!(foreign.take(&cluster, MemberId(1), at(1)));
-        assert!(!foreign.take(&cluster, MemberId(1), at(1)), "no news");
-        assert!(foreign.take(&cluster, MemberId(1), at(2)), "it has moved");
-        assert!(foreign.take(&cluster, MemberId(2), at(2)), "another one is there now");
+        assert!(foreign.insert(&cluster, MemberId(1), at(1)));
+        assert!(!foreign.insert(&cluster, MemberId(1), at(1)), "no news");
+        assert!(foreign.insert(&cluster, MemberId(1), at(2)), "it has moved");
+        assert!(foreign.insert(&cluster, MemberId(2), at(2)), "another one is there now");
         assert_eq!(foreign.clusters[&cluster], [(MemberId(2), at(2))]);
         for member in 3..20 {
-            foreign.take(&cluster, MemberId(member), at(u16::try_from(member).unwrap()));
+            foreign.insert(&cluster, MemberId(member), at(u16::try_from(member).unwrap()));
         }
         assert_eq!(foreign.clusters[&cluster].len(), MEMBERS_MAX);
         for number in 0..2 * CLUSTERS_MAX {
-            foreign.take(&ClusterName::new(format!("c{number}")).unwrap(), MemberId(1), at(1));
+            foreign.insert(&ClusterName::new(format!("c{number}")).unwrap(), MemberId(1), at(1));
         }
         assert_eq!(foreign.clusters.len(), CLUSTERS_MAX);
     }

@@ -47,7 +47,7 @@ pub enum InspectRequest {
     /// A fault of the process or its network; only where faults are enabled.
     Fault(Fault),
     /// Cordons, drains or uncordons the node. Answered once the change is persisted.
-    Upkeep(codeco_placement::ledger::Upkeep),
+    Maintenance(codeco_placement::ledger::Maintenance),
     /// Asks the lead to remove a node from its cluster. Answered once the change is persisted.
     Unenrol {
         /// The node.
@@ -104,7 +104,8 @@ pub enum InspectRequest {
         /// The end of the last answer.
         after: Option<LogMark>,
     },
-    /// A step of a command in a replica; answered with an [`ExecView`](codeco_protocol::api::ExecView) in JSON.
+    /// A step of a command in a replica; answered with an [`ExecView`](codeco_protocol::api::ExecView) in
+    /// JSON.
     Exec(ReplicaId, ExecStep),
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_membership::StateError;
-use codeco_membership::spread::talk::{Outgoing, Talk};
-use codeco_protocol::gossip::{GossipMessage, LIST_MAX, Mark, Probe, Rumor, SealedDelta};
+use codeco_membership::spread::sender::{GossipSender, Outgoing};
+use codeco_protocol::gossip::{GossipMessage, LIST_MAX, MapVersion, Probe, Rumor, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire;
@@ -16,9 +16,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::budget::Budget;
-use super::commons::{Commons, LearnError};
 use super::inspect::{InspectReply, InspectRequest};
 use super::links::LinksMessage;
+use super::shared_state::{LearnError, SharedState};
 use crate::clock::boot_now;
 use crate::supervision::ChildRef;
 
@@ -36,7 +36,7 @@ const RUMORS_PER_SECOND: u64 = 2_000;
 /// Streams that one peer may open per second.
 const STREAMS_PER_SECOND: u64 = 50;
 /// Minimum interval between requests for all facts of one owner.
-const ASK_AGAIN: Micros = Micros::from_secs(5);
+const RESYNC_INTERVAL: Micros = Micros::from_secs(5);
 /// Maximum number of streams of one peer that are served concurrently.
 const STREAMS_MAX: usize = 64;
 
@@ -51,7 +51,7 @@ pub(super) enum SessionRole {
 
 /// Runs a connection until it ends.
 pub(super) async fn run(
-    commons: Arc<Commons>,
+    commons: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     role: SessionRole,
     links: ChildRef<LinksMessage>,
@@ -59,7 +59,7 @@ pub(super) async fn run(
     waiting: mpsc::Receiver<Outgoing>,
 ) {
     let mut tasks = JoinSet::new();
-    tasks.spawn(spread(Arc::clone(&commons), Arc::clone(&connection), waiting));
+    tasks.spawn(send_gossip(Arc::clone(&commons), Arc::clone(&connection), waiting));
     tasks.spawn(probes(Arc::clone(&commons), Arc::clone(&connection), links.clone()));
     tasks.spawn(streams(Arc::clone(&commons), Arc::clone(&connection), links.clone(), outbox));
     if role == SessionRole::Open {
@@ -68,55 +68,55 @@ pub(super) async fn run(
     let end = connection.closed().await;
     tasks.abort_all();
     let (member, stable_id) = (connection.identity().id, connection.stable_id());
-    tell(&links, LinksMessage::Ended { member, stable_id, end }).await;
+    send_to_links_actor(&links, LinksMessage::Ended { member, stable_id, end }).await;
 }
 
 /// Delivers a message that must not be lost, also while the actor is being restarted.
-async fn tell(links: &ChildRef<LinksMessage>, message: LinksMessage) {
+async fn send_to_links_actor(links: &ChildRef<LinksMessage>, message: LinksMessage) {
     if let Some(running) = links.running().await {
         // The send fails only if the supervisor has given up on the actor or the process is stopping.
         let _ = running.send(message);
     }
 }
 
-/// Sends gossip to this peer: the own facts, and all other messages that [`Talk`] produces.
-async fn spread(
-    commons: Arc<Commons>,
+/// Sends gossip to this peer: the own facts, and all other messages that [`GossipSender`] produces.
+async fn send_gossip(
+    commons: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     mut waiting: mpsc::Receiver<Outgoing>,
 ) {
     let peer = connection.identity().clone();
-    let passes = peer.cluster().is_some() && peer.cluster() == commons.own.cluster();
-    let mut version = commons.follow();
-    let mut relayed = commons.follow_relayed();
-    let mut roster = commons.follow_roster();
-    let mut point = commons.follow_own_point();
+    let same_cluster = peer.cluster().is_some() && peer.cluster() == commons.own.cluster();
+    let mut version = commons.subscribe_own_facts();
+    let mut view_changes = commons.subscribe_cluster_view_changes();
+    let mut address_changes = commons.subscribe_address_changes();
+    let mut point = commons.subscribe_own_point();
     let Ok((mut send, _recv)) = connection.open_bi(StreamKind::Gossip).await else { return };
-    let mut talk = Talk::new(peer.clone(), passes, boot_now());
+    let mut sender = GossipSender::new(peer.clone(), same_cluster, boot_now());
     loop {
         // Any change from here on wakes the loop again.
         version.mark_unchanged();
-        relayed.mark_unchanged();
-        roster.mark_unchanged();
+        view_changes.mark_unchanged();
+        address_changes.mark_unchanged();
         point.mark_unchanged();
-        let words = match talk.say(boot_now(), &mut &*commons) {
+        let messages = match sender.poll_messages(boot_now(), &mut &*commons) {
             Ok(words) => words,
             Err(error) => {
                 tracing::error!(%peer, %error, "nobody is told");
                 return;
             }
         };
-        for word in words {
-            if write(&commons, &mut send, &word).await.is_err() {
+        for message in messages {
+            if write(&commons, &mut send, &message).await.is_err() {
                 return;
             }
         }
-        let wait = Duration::from_micros(talk.next().since(boot_now()).0);
+        let wait = Duration::from_micros(sender.next_deadline().since(boot_now()).0);
         // The watch senders live as long as the shared state, so `changed` never fails.
         let outgoing = tokio::select! {
             _ = version.changed() => None,
-            _ = relayed.changed(), if talk.follows_others() => None,
-            _ = roster.changed() => None,
+            _ = view_changes.changed(), if sender.wakes_on_view_change() => None,
+            _ = address_changes.changed() => None,
             _ = point.changed() => None,
             () = tokio::time::sleep(wait) => None,
             outgoing = waiting.recv() => match outgoing {
@@ -126,7 +126,7 @@ async fn spread(
         };
         let mut next = outgoing;
         while let Some(outgoing) = next {
-            talk.take(boot_now(), outgoing, &&*commons);
+            sender.handle(boot_now(), outgoing, &&*commons);
             next = waiting.try_recv().ok();
         }
     }
@@ -134,18 +134,18 @@ async fn spread(
 
 /// Writes one gossip message. The error is dropped: the stream has ended, and the connection reports the
 /// reason.
-async fn write(commons: &Commons, send: &mut SendStream, message: &GossipMessage) -> Result<(), ()> {
+async fn write(commons: &SharedState, send: &mut SendStream, message: &GossipMessage) -> Result<(), ()> {
     codeco_transport::write_frame(send, message, FRAME_DEADLINE).await.map_err(drop)?;
-    commons.spoken.message(message);
+    commons.sent.count_message(message);
     Ok(())
 }
 
-async fn probes(commons: Arc<Commons>, connection: Arc<PeerConnection>, links: ChildRef<LinksMessage>) {
+async fn probes(commons: Arc<SharedState>, connection: Arc<PeerConnection>, links: ChildRef<LinksMessage>) {
     let from = connection.identity().id;
     let mut budget = Budget::new(PROBES_PER_SECOND, 2 * PROBES_PER_SECOND, boot_now());
     while let Ok(datagram) = connection.read_datagram().await {
-        if !budget.take(boot_now(), 1) {
-            if budget.is_to_be_told() {
+        if !budget.try_consume(boot_now(), 1) {
+            if budget.should_report() {
                 connection.note_refusal(RefusalReason::Flood, "more probes than a member sends are dropped");
             }
             continue;
@@ -153,7 +153,7 @@ async fn probes(commons: Arc<Commons>, connection: Arc<PeerConnection>, links: C
         match wire::decode::<Probe>(&datagram) {
             // Reply directly, so that the peer's measurement includes no queueing in this process.
             Ok(Probe::Echo { nonce }) => send_on(&connection, Probe::Echoed { nonce }),
-            Ok(Probe::Echoed { nonce }) => commons.note_echo(from, nonce, boot_now()),
+            Ok(Probe::Echoed { nonce }) => commons.on_echo_reply(from, nonce, boot_now()),
             // Dropping a probe on a full mailbox is equivalent to packet loss.
             Ok(probe) => drop(links.try_send(LinksMessage::Probe { from, probe })),
             Err(error) => tracing::debug!(peer = %connection.identity(), %error, "datagram cannot be read"),
@@ -163,7 +163,7 @@ async fn probes(commons: Arc<Commons>, connection: Arc<PeerConnection>, links: C
 
 /// Serves the streams this peer opens.
 async fn streams(
-    commons: Arc<Commons>,
+    commons: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     links: ChildRef<LinksMessage>,
     outbox: mpsc::Sender<Outgoing>,
@@ -184,8 +184,8 @@ async fn streams(
             tracing::warn!(peer = %connection.identity(), "stream refused: {STREAMS_MAX} are open already");
             continue;
         }
-        if let Some(wait) = budget.take_or_wait(boot_now(), 1) {
-            if budget.is_to_be_told() {
+        if let Some(wait) = budget.consume_or_delay(boot_now(), 1) {
+            if budget.should_report() {
                 let problem = "more streams than a member opens: it is held back";
                 connection.note_refusal(RefusalReason::Flood, problem);
             }
@@ -195,7 +195,7 @@ async fn streams(
         let outbox = outbox.clone();
         served.spawn(async move {
             match kind {
-                StreamKind::Gossip => hear(commons, connection, recv, links, outbox).await,
+                StreamKind::Gossip => receive_gossip(commons, connection, recv, links, outbox).await,
                 StreamKind::ActorSession => join_session(&commons, &connection, send, recv, true).await,
                 StreamKind::Introspection => answer(&commons, &connection, send, recv).await,
                 StreamKind::Control | StreamKind::ChannelTunnel | StreamKind::Join | StreamKind::Renew => {
@@ -208,22 +208,23 @@ async fn streams(
 }
 
 /// Receives gossip from this peer: its own facts, and those that it forwards.
-async fn hear(
-    commons: Arc<Commons>,
+async fn receive_gossip(
+    commons: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     mut recv: RecvStream,
     links: ChildRef<LinksMessage>,
     outbox: mpsc::Sender<Outgoing>,
 ) {
     let peer = connection.identity();
-    let of_ours = |other: &Identity| other.cluster().is_some() && other.cluster() == commons.own.cluster();
+    let in_own_cluster =
+        |other: &Identity| other.cluster().is_some() && other.cluster() == commons.own.cluster();
     let mut frames = Budget::new(FRAMES_PER_SECOND, 8 * FRAMES_PER_SECOND, boot_now());
     let mut rumors_left = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND, boot_now());
     let mut asked: BTreeMap<MemberId, BootTime> = BTreeMap::new();
     loop {
         // Throttle a peer that sends too much: flow control makes its messages queue on its own side.
-        if let Some(wait) = frames.take_or_wait(boot_now(), 1) {
-            if frames.is_to_be_told() {
+        if let Some(wait) = frames.consume_or_delay(boot_now(), 1) {
+            if frames.should_report() {
                 let problem = "more gossip than a member has to tell: it is held back";
                 connection.note_refusal(RefusalReason::Flood, problem);
             }
@@ -263,34 +264,34 @@ async fn hear(
                     }
                 }
             }
-            GossipMessage::Sealed(sealed) if of_ours(peer) && of_ours(&sealed.owner) => {
+            GossipMessage::Sealed(sealed) if in_own_cluster(peer) && in_own_cluster(&sealed.owner) => {
                 if sealed.owner != commons.own
-                    && let Some(answer) = hear_relayed(&commons, &connection, &mut asked, sealed)
+                    && let Some(answer) = handle_forwarded_facts(&commons, &connection, &mut asked, sealed)
                 {
                     // If the outbox is full, the request is repeated at the next change of that map.
                     drop(outbox.try_send(answer));
                 }
             }
-            GossipMessage::Relay { owner, .. } if of_ours(peer) && of_ours(&owner) => {
+            GossipMessage::Relay { owner, .. } if in_own_cluster(peer) && in_own_cluster(&owner) => {
                 let problem = format!("gossip: facts of {owner} without its signatures");
                 connection.note_refusal(RefusalReason::Forged, &problem);
             }
-            GossipMessage::Have(marks) if of_ours(peer) => {
+            GossipMessage::Have(marks) if in_own_cluster(peer) => {
                 if outbox.try_send(Outgoing::PeerAsks(marks)).is_err() {
                     return;
                 }
             }
-            GossipMessage::Offer(marks) if of_ours(peer) => {
+            GossipMessage::Offer(marks) if in_own_cluster(peer) => {
                 if outbox.try_send(Outgoing::PeerOffers(marks)).is_err() {
                     return;
                 }
             }
-            GossipMessage::Rumors(rumors) if of_ours(peer) => {
+            GossipMessage::Rumors(rumors) if in_own_cluster(peer) => {
                 let (from, now) = (peer.id, boot_now());
                 let mut taken = rumors;
                 taken.retain(|_| {
-                    let fits = rumors_left.take(now, 1);
-                    if !fits && rumors_left.is_to_be_told() {
+                    let fits = rumors_left.try_consume(now, 1);
+                    if !fits && rumors_left.should_report() {
                         let problem = "more rumors than a member has to tell are dropped";
                         connection.note_refusal(RefusalReason::Flood, problem);
                     }
@@ -300,7 +301,7 @@ async fn hear(
                 // exchanged.
                 drop(links.try_send(LinksMessage::Rumors { from, rumors: taken }));
             }
-            GossipMessage::Point(point) => commons.note_point(peer.id, point),
+            GossipMessage::Point(point) => commons.record_point(peer.id, point),
             GossipMessage::Hints(hints) => {
                 // Hints are resent, so dropping them on a full mailbox is harmless.
                 drop(links.try_send(LinksMessage::Hints { from: peer.clone(), hints }));
@@ -321,21 +322,21 @@ async fn hear(
 /// Applies facts that the peer forwards. Either records the peer's version of the map, or requests the map
 /// from the local version on. Facts without a valid signature of their owner are counted and reported, and
 /// change nothing.
-fn hear_relayed(
-    commons: &Commons,
+fn handle_forwarded_facts(
+    commons: &SharedState,
     connection: &PeerConnection,
     asked: &mut BTreeMap<MemberId, BootTime>,
     sealed: SealedDelta,
 ) -> Option<Outgoing> {
     let (owner, delta) = (sealed.owner.clone(), &sealed.delta);
-    let theirs = Mark { incarnation: delta.incarnation, version: delta.to };
+    let theirs = MapVersion { incarnation: delta.incarnation, version: delta.to };
     if commons.is_forgotten(owner.id) {
         // Record the version as if the facts were stored, so that they are not forwarded again.
         return Some(Outgoing::PeerHas(vec![(owner.id, theirs)]));
     }
     match commons.learn_sealed(boot_now(), sealed, false) {
         Ok(()) => {
-            commons.delivered(owner.id);
+            commons.on_map_delivered(owner.id);
             Some(Outgoing::PeerHas(vec![(owner.id, theirs)]))
         }
         Err(LearnError::Forged(why)) => {
@@ -349,24 +350,24 @@ fn hear_relayed(
         Err(error) => {
             // Request the map from the beginning, but not too often.
             let now = boot_now();
-            let lately = asked.get(&owner.id).is_some_and(|at| now.since(*at) < ASK_AGAIN);
+            let lately = asked.get(&owner.id).is_some_and(|at| now.since(*at) < RESYNC_INTERVAL);
             if lately || asked.len() >= LIST_MAX {
                 return None;
             }
             tracing::debug!(peer = %connection.identity(), %owner, ?error, "asked for facts from the beginning");
             asked.insert(owner.id, now);
-            Some(Outgoing::Ask(owner.id, Mark { incarnation: theirs.incarnation, version: 0 }))
+            Some(Outgoing::Ask(owner.id, MapVersion { incarnation: theirs.incarnation, version: 0 }))
         }
     }
 }
 
-async fn open_session(commons: Arc<Commons>, connection: Arc<PeerConnection>) {
+async fn open_session(commons: Arc<SharedState>, connection: Arc<PeerConnection>) {
     let Ok((send, recv)) = connection.open_bi(StreamKind::ActorSession).await else { return };
     join_session(&commons, &connection, send, recv, false).await;
 }
 
 async fn join_session(
-    commons: &Commons,
+    commons: &SharedState,
     connection: &PeerConnection,
     send: SendStream,
     recv: RecvStream,
@@ -380,7 +381,12 @@ async fn join_session(
 }
 
 /// Answers one inspection request.
-async fn answer(commons: &Commons, connection: &PeerConnection, mut send: SendStream, mut recv: RecvStream) {
+async fn answer(
+    commons: &SharedState,
+    connection: &PeerConnection,
+    mut send: SendStream,
+    mut recv: RecvStream,
+) {
     let from = connection.identity();
     let request = match codeco_transport::read_frame::<InspectRequest>(&mut recv, FRAME_DEADLINE).await {
         Ok(request) => request,
@@ -412,7 +418,7 @@ async fn answer(commons: &Commons, connection: &PeerConnection, mut send: SendSt
 
 /// Returns the signed list of authorities and revocations. It is not secret, and its signature authenticates
 /// it.
-fn trust_list(commons: &Commons) -> Result<Vec<u8>, String> {
+fn trust_list(commons: &SharedState) -> Result<Vec<u8>, String> {
     let signed = commons.transport.trust().signed();
     let signed = signed.ok_or_else(|| "no list of authorities and revocations is known here".to_owned())?;
     wire::encode(&signed).map_err(|e| e.to_string())
@@ -420,7 +426,7 @@ fn trust_list(commons: &Commons) -> Result<Vec<u8>, String> {
 
 /// Queues a rumor for a member's gossip stream. A rumor dropped on a full queue is recovered when views are
 /// exchanged.
-pub(super) fn tell_rumor(commons: &Commons, to: MemberId, rumor: Rumor) {
+pub(super) fn send_rumor(commons: &SharedState, to: MemberId, rumor: Rumor) {
     if let Some(linked) = commons.links().get(&to)
         && linked.outbox.try_send(Outgoing::Rumor(rumor)).is_err()
     {
@@ -429,9 +435,9 @@ pub(super) fn tell_rumor(commons: &Commons, to: MemberId, rumor: Rumor) {
 }
 
 /// Sends a probe to a member. A failure to send is treated like packet loss.
-pub(super) fn send_probe(commons: &Commons, to: MemberId, probe: Probe) {
+pub(super) fn send_probe(commons: &SharedState, to: MemberId, probe: Probe) {
     if let Some(connection) = commons.link(to) {
-        commons.spoken.probe();
+        commons.sent.count_probe();
         send_on(&connection, probe);
     }
 }
@@ -446,6 +452,6 @@ pub(super) fn send_on(connection: &PeerConnection, probe: Probe) {
 }
 
 /// Opens a session on a connection that had none.
-pub(super) async fn run_session(commons: Arc<Commons>, connection: Arc<PeerConnection>) {
+pub(super) async fn run_session(commons: Arc<SharedState>, connection: Arc<PeerConnection>) {
     open_session(commons, connection).await;
 }

@@ -7,24 +7,24 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_membership::{Liveness, MembershipInput, MembershipOutput, Parting, Ring, RingConfig};
+use codeco_membership::{DisconnectReason, Liveness, MembershipInput, MembershipOutput, Ring, RingConfig};
 use codeco_protocol::gossip::{Hint, Probe, Rumor};
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_transport::identity::Expected;
+use codeco_transport::identity::ExpectedPeer;
 use codeco_transport::{CloseReason, ConnectError, ConnectionEnd, PeerConnection, RefusalReason, is_relayed};
 use dialling::Target;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::commons::{Commons, Linked};
 use super::link::{self, SessionRole};
-use super::routes::{Routes, Way};
+use super::routes::{RouteKind, Routes};
+use super::shared_state::{PeerLink, SharedState};
 use crate::clock::{Alarm, boot_now};
 use crate::mailbox::Tracked;
 use crate::supervision::{ChildRef, ChildSlot, ChildSpec, Policy, StartError};
-use codeco_membership::spread::talk::OUTBOX_MAX;
+use codeco_membership::spread::sender::OUTBOX_MAX;
 
 /// Capacity of the actor's mailbox.
 const MAILBOX_MAX: u64 = 8_192;
@@ -34,7 +34,7 @@ const REFRESH: Micros = Micros::from_millis(500);
 const TICK: Duration = Duration::from_millis(75);
 const TICK_MAX: Duration = Duration::from_millis(300);
 /// Time for which the actor ticks at its fastest rate after a connection has changed.
-const LIVELY: Micros = Micros::from_secs(3);
+const FAST_TICK_PERIOD: Micros = Micros::from_secs(3);
 /// Time for which a session may be missing before the member with the lower id opens it.
 const SESSION_MISSING: Micros = Micros::from_millis(300);
 /// Time for which a session may be missing before the member with the higher id opens it.
@@ -45,22 +45,22 @@ const SESSION_TRIES_MAX: u32 = 4;
 const TARGETS_MAX: usize = 1_024;
 
 /// The interface through which the `links` actor queries and notifies the rest of the process.
-pub trait Watcher: Send + Sync + 'static {
+pub trait LinksObserver: Send + Sync + 'static {
     /// Returns the lead of this cluster, if known. A session is opened to it.
     fn lead(&self) -> Option<MemberId>;
     /// Returns the members of this cluster that always need a connection and a session, even if they are not
     /// ring neighbours.
-    fn kept(&self) -> Vec<MemberId> {
+    fn pinned_members(&self) -> Vec<MemberId> {
         self.lead().into_iter().collect()
     }
     /// Called when the liveness of a member changes.
-    fn changed(&self, member: &Identity, liveness: Liveness);
+    fn on_liveness_change(&self, member: &Identity, liveness: Liveness);
     /// Called with `true` when this member can reach no other, and with `false` when it can again.
-    fn cut_off(&self, cut_off: bool);
+    fn on_cut_off(&self, cut_off: bool);
     /// Called once if a later process has the same identity, for example after the disk was cloned.
-    fn superseded(&self);
+    fn on_superseded(&self);
     /// Called with the addresses of this cluster's members, to be saved for the next start.
-    fn peers_known(&self, peers: Vec<SocketAddr>);
+    fn on_peer_addresses(&self, peers: Vec<SocketAddr>);
 }
 
 /// Configuration of the `links` actor.
@@ -73,7 +73,7 @@ pub struct LinksConfig {
     /// Hubs or leads to dial and to prefer as relays.
     pub relays: Vec<SocketAddr>,
     /// Callbacks into the rest of the process.
-    pub watcher: Arc<dyn Watcher>,
+    pub observer: Arc<dyn LinksObserver>,
     /// Configuration of failure detection within the cluster.
     pub membership: RingConfig,
     /// Seed of the back-off's jitter.
@@ -92,7 +92,7 @@ pub enum LinksMessage {
         /// The address under which the target is listed.
         target: SocketAddr,
         /// The route that was tried.
-        way: Way,
+        way: RouteKind,
         /// The cause of the failure.
         error: ConnectError,
     },
@@ -124,7 +124,7 @@ pub enum LinksMessage {
         /// The member.
         member: MemberId,
         /// The route that was tried, if any.
-        way: Option<Way>,
+        way: Option<RouteKind>,
     },
     /// A member is to be forgotten.
     Forget(MemberId),
@@ -143,7 +143,7 @@ pub enum LinksMessage {
 
 /// A session that is needed but not open.
 #[derive(Debug, Clone, Copy)]
-struct Missing {
+struct MissingSession {
     /// Time since which no attempt to open the session has been in progress.
     since: BootTime,
     /// Number of attempts so far.
@@ -151,7 +151,7 @@ struct Missing {
 }
 
 struct LinksActor {
-    commons: Arc<Commons>,
+    commons: Arc<SharedState>,
     config: LinksConfig,
     myself: ChildRef<LinksMessage>,
     alarm: Arc<Alarm>,
@@ -167,16 +167,16 @@ struct LinksState {
     rng: fastrand::Rng,
     session_with: Option<MemberId>,
     /// Members with which a session is needed but not open.
-    missing: BTreeMap<MemberId, Missing>,
+    missing: BTreeMap<MemberId, MissingSession>,
     /// The actor ticks at its fastest rate until then, because a connection has changed.
-    lively: BootTime,
+    fast_tick_until: BootTime,
     tasks: Vec<AbortOnDropHandle<()>>,
 }
 
 /// The actor as a supervised child.
 #[must_use]
 pub fn links_child(
-    commons: Arc<Commons>,
+    commons: Arc<SharedState>,
     config: LinksConfig,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<LinksMessage>) {
@@ -212,15 +212,17 @@ impl Actor for LinksActor {
         let mut targets = BTreeMap::new();
         let now = boot_now();
         for hub in &self.config.hubs {
-            targets.insert(*hub, Target::new(Expected::Hub, now));
+            targets.insert(*hub, Target::new(ExpectedPeer::Hub, now));
         }
         for peer in &self.config.peers {
             if let Some(cluster) = &cluster {
-                targets.entry(*peer).or_insert_with(|| Target::new(Expected::NodeOf(cluster.clone()), now));
+                targets
+                    .entry(*peer)
+                    .or_insert_with(|| Target::new(ExpectedPeer::NodeOf(cluster.clone()), now));
             }
         }
         for relay in &self.config.relays {
-            targets.entry(*relay).or_insert_with(|| Target::new(Expected::Any, now)).kept = true;
+            targets.entry(*relay).or_insert_with(|| Target::new(ExpectedPeer::Any, now)).pinned = true;
         }
         let (own, incarnation) = (self.commons.own.clone(), self.commons.incarnation());
         let mut membership = Ring::new(self.config.membership, own, incarnation, self.config.seed, now);
@@ -232,7 +234,7 @@ impl Actor for LinksActor {
         let tasks = vec![
             AbortOnDropHandle::new(tokio::spawn(accept(Arc::clone(&self.commons), self.myself.clone()))),
             AbortOnDropHandle::new(tokio::spawn(tick(self.myself.clone(), Arc::clone(&self.alarm)))),
-            AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.commons).tell_paced())),
+            AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.commons).run_paced_flush())),
         ];
         let rng = fastrand::Rng::with_seed(self.config.seed);
         Ok(LinksState {
@@ -244,7 +246,7 @@ impl Actor for LinksActor {
             rng,
             session_with: None,
             missing: BTreeMap::new(),
-            lively: now + LIVELY,
+            fast_tick_until: now + FAST_TICK_PERIOD,
             tasks,
         })
     }
@@ -259,44 +261,46 @@ impl Actor for LinksActor {
         let message = message.open();
         // The membership core schedules its own ticks, so its messages need no fast ticking.
         if !matches!(message, LinksMessage::Tick | LinksMessage::Probe { .. } | LinksMessage::Rumors { .. }) {
-            state.lively = now + LIVELY;
+            state.fast_tick_until = now + FAST_TICK_PERIOD;
         }
         match message {
-            LinksMessage::Up(connection) => match self.screen(&connection) {
-                Ok(()) => self.up(now, *connection, state),
+            LinksMessage::Up(connection) => match self.refuse_if_superseded(&connection) {
+                Ok(()) => self.on_connected(now, *connection, state),
                 Err(_) if connection.is_dialled() => {
                     let member = connection.identity().id;
-                    state.routes.failed(member, Way::of(&connection));
-                    self.judge(now, MembershipInput::DialFailed(member), state);
+                    state.routes.failed(member, RouteKind::of(&connection));
+                    self.drive_membership(now, MembershipInput::DialFailed(member), state);
                 }
                 Err(_) => {}
             },
-            LinksMessage::Dialled(at, connection) => match self.screen(&connection) {
+            LinksMessage::Dialled(at, connection) => match self.refuse_if_superseded(&connection) {
                 Ok(()) => {
                     if let Some(target) = state.targets.get_mut(&at) {
                         target.reached(connection.identity().id);
                     }
-                    self.up(now, *connection, state);
+                    self.on_connected(now, *connection, state);
                 }
-                Err(error) => self.dial_failed(now, at, Way::of(&connection), &error, state),
+                Err(error) => self.dial_failed(now, at, RouteKind::of(&connection), &error, state),
             },
             LinksMessage::DialFailed { target, way, error } => {
                 self.dial_failed(now, target, way, &error, state);
             }
-            LinksMessage::Ended { member, stable_id, end } => self.ended(now, member, stable_id, &end, state),
+            LinksMessage::Ended { member, stable_id, end } => {
+                self.on_disconnected(now, member, stable_id, &end, state)
+            }
             LinksMessage::Probe { from, probe } => {
-                self.judge(now, MembershipInput::Probe { from, probe }, state);
+                self.drive_membership(now, MembershipInput::Probe { from, probe }, state);
             }
             LinksMessage::Rumors { from, rumors } => {
                 for rumor in rumors {
-                    self.judge(now, MembershipInput::Rumor { from, rumor }, state);
+                    self.drive_membership(now, MembershipInput::Rumor { from, rumor }, state);
                 }
             }
             LinksMessage::Unreached { member, way } => {
                 if let Some(way) = way {
                     state.routes.failed(member, way);
                 }
-                self.judge(now, MembershipInput::DialFailed(member), state);
+                self.drive_membership(now, MembershipInput::DialFailed(member), state);
             }
             LinksMessage::Forget(member) => {
                 // A member that is alive is not removed.
@@ -305,9 +309,9 @@ impl Actor for LinksActor {
                     self.forget(now, member, state);
                 }
             }
-            LinksMessage::Hints { from, hints } => self.hints(now, &from, hints, state),
+            LinksMessage::Hints { from, hints } => self.on_hints(now, &from, hints, state),
             LinksMessage::Tick => {
-                self.judge(now, MembershipInput::Tick, state);
+                self.drive_membership(now, MembershipInput::Tick, state);
                 self.refresh(now, state);
                 self.dial_due(now, state);
                 self.follow_lead(state);
@@ -316,7 +320,11 @@ impl Actor for LinksActor {
             LinksMessage::Panic => panic!("a fault was injected"),
         }
         let soon = now + Micros::from(TICK);
-        self.alarm.set(if now < state.lively { soon } else { state.membership.next_tick(now).max(soon) });
+        self.alarm.set(if now < state.fast_tick_until {
+            soon
+        } else {
+            state.membership.next_tick(now).max(soon)
+        });
         Ok(())
     }
 
@@ -331,12 +339,13 @@ impl Actor for LinksActor {
 }
 
 impl LinksActor {
-    /// Refuses the earlier of two processes with one identity: a member that moved or restarted, or a copy of its disk.
-    fn screen(&self, connection: &PeerConnection) -> Result<(), ConnectError> {
+    /// Refuses the earlier of two processes with one identity: a member that moved or restarted, or a copy of
+    /// its disk.
+    fn refuse_if_superseded(&self, connection: &PeerConnection) -> Result<(), ConnectError> {
         let member = connection.identity().id;
-        let told = self.commons.mark(member).map(|mark| mark.incarnation);
+        let gossiped = self.commons.mark(member).map(|mark| mark.incarnation);
         let present = self.commons.link(member).map(|present| present.life());
-        if Some(connection.life()) >= told.max(present) {
+        if Some(connection.life()) >= gossiped.max(present) {
             return Ok(());
         }
         let detail = "another process with this identity has begun a later life: is one a copy of the other's disk? Stop one, \
@@ -346,18 +355,18 @@ impl LinksActor {
         Err(ConnectError::NotTrusted { addr, reason, detail: detail.to_owned() })
     }
 
-    /// Handles being refused by a peer's [`Self::screen`]. Only a hub or the own cluster is trusted here,
-    /// because being superseded ends this node's leases.
-    fn refused_by(&self, peer: &Role, reason: RefusalReason) {
-        let is_believed = *peer == Role::Hub || *peer == self.commons.own.role;
-        if reason == RefusalReason::Superseded && is_believed && self.commons.post.supersede() {
-            self.config.watcher.superseded();
+    /// Handles being refused by a peer's [`Self::refuse_if_superseded`]. Only a hub or the own cluster is
+    /// trusted here, because being superseded ends this node's leases.
+    fn on_refused(&self, peer: &Role, reason: RefusalReason) {
+        let is_trusted = *peer == Role::Hub || *peer == self.commons.own.role;
+        if reason == RefusalReason::Superseded && is_trusted && self.commons.router.supersede() {
+            self.config.observer.on_superseded();
         }
     }
 
     /// Registers a new connection. If the same lives of two members have two connections, both sides keep the
     /// direct one, or else the one dialled by the lower id, so that they agree without negotiation.
-    fn up(&self, now: BootTime, connection: PeerConnection, state: &mut LinksState) {
+    fn on_connected(&self, now: BootTime, connection: PeerConnection, state: &mut LinksState) {
         let connection = Arc::new(connection);
         let identity = connection.identity().clone();
         if identity == self.commons.own {
@@ -383,15 +392,15 @@ impl LinksActor {
                 return;
             }
         }
-        state.routes.connected(now, identity.id, Way::of(&connection));
-        self.commons.remember(identity.id);
-        self.commons.post.introduce(&identity);
+        state.routes.connected(now, identity.id, RouteKind::of(&connection));
+        self.commons.clear_forgotten(identity.id);
+        self.commons.router.register_member(&identity);
         let role = self.session_role(&identity, connection.is_dialled());
         let (outbox, waiting) = mpsc::channel(OUTBOX_MAX);
         let (commons, myself) = (Arc::clone(&self.commons), self.myself.clone());
         let task = link::run(commons, Arc::clone(&connection), role, myself, outbox.clone(), waiting);
         let tasks = Arc::new(AbortOnDropHandle::new(tokio::spawn(task)));
-        let linked = Linked { connection: Arc::clone(&connection), outbox, tasks };
+        let linked = PeerLink { connection: Arc::clone(&connection), outbox, tasks };
         if let Some(old) = self.commons.set_link(identity.id, Some(linked)) {
             old.connection.close(CloseReason::Duplicate);
         }
@@ -403,13 +412,13 @@ impl LinksActor {
                 tracing::info!(peer = %identity, %address, dialled = connection.is_dialled(), "connected");
             }
         }
-        self.judge(now, MembershipInput::Connected(identity), state);
+        self.drive_membership(now, MembershipInput::Connected(identity), state);
     }
 
     /// Decides which side opens the session: a node to its lead, a lead to every hub, and between clusters
     /// the side that dialled.
     fn session_role(&self, peer: &Identity, dialled: bool) -> SessionRole {
-        let lead = self.config.watcher.lead();
+        let lead = self.config.observer.lead();
         let to_my_lead = lead == Some(peer.id) && peer.cluster() == self.commons.own.cluster();
         let i_lead = lead == Some(self.commons.own.id);
         let abroad =
@@ -424,7 +433,7 @@ impl LinksActor {
     /// Opens the sessions that are needed when the lead becomes known, or changes, after connections were
     /// made.
     fn follow_lead(&self, state: &mut LinksState) {
-        let lead = self.config.watcher.lead();
+        let lead = self.config.observer.lead();
         if lead.is_none() || lead == state.session_with {
             return;
         }
@@ -444,9 +453,9 @@ impl LinksActor {
     /// Opens missing sessions: those between voters, and those that were lost while their connection stayed
     /// up. The member with the lower id opens a session; the other does so only if that fails to happen.
     fn find_missing_sessions(&self, now: BootTime, state: &mut LinksState) {
-        let lead = self.config.watcher.lead();
+        let lead = self.config.observer.lead();
         let i_lead = lead == Some(self.commons.own.id);
-        let kept = self.config.watcher.kept();
+        let kept = self.config.observer.pinned_members();
         let links = self.commons.links();
         let wanted = links.iter().filter(|(member, linked)| {
             let peer = linked.connection.identity();
@@ -458,7 +467,7 @@ impl LinksActor {
             wanted.map(|(member, linked)| (*member, Arc::clone(&linked.connection))).collect();
         state.missing.retain(|member, _| wanted.contains_key(member));
         for (member, connection) in wanted {
-            let missing = state.missing.entry(member).or_insert(Missing { since: now, tries: 0 });
+            let missing = state.missing.entry(member).or_insert(MissingSession { since: now, tries: 0 });
             if self.commons.sessions.is_opening(connection.identity()) {
                 // A new attempt would abort the one in progress, and be aborted by the next in turn.
                 missing.since = now;
@@ -467,13 +476,13 @@ impl LinksActor {
             let patience =
                 if self.commons.own.id < member || i_lead { SESSION_MISSING } else { SESSION_MISSING_LONG };
             if now.since(missing.since) >= Micros(patience.0 << missing.tries.min(SESSION_TRIES_MAX)) {
-                *missing = Missing { since: now, tries: missing.tries + 1 };
+                *missing = MissingSession { since: now, tries: missing.tries + 1 };
                 tokio::spawn(link::run_session(Arc::clone(&self.commons), connection));
             }
         }
     }
 
-    fn ended(
+    fn on_disconnected(
         &self,
         now: BootTime,
         member: MemberId,
@@ -489,24 +498,24 @@ impl LinksActor {
         tracing::info!(?member, %end, "disconnected");
         let parting = match end {
             ConnectionEnd::ByPeer { reason: CloseReason::Shutdown | CloseReason::Removed, .. } => {
-                Parting::Left
+                DisconnectReason::Left
             }
             // A revoked member will not come back: every other member refuses it too.
             ConnectionEnd::ByUs if self.commons.transport.trust().revoked(current.chain()).is_some() => {
-                Parting::Left
+                DisconnectReason::Left
             }
             ConnectionEnd::ByUs
             | ConnectionEnd::ByPeer { reason: CloseReason::Unneeded | CloseReason::Duplicate, .. } => {
-                Parting::Unneeded
+                DisconnectReason::Unneeded
             }
-            _ => Parting::Lost,
+            _ => DisconnectReason::Lost,
         };
         if let ConnectionEnd::ByPeer { reason: CloseReason::Refused(reason), .. } = end {
             state.routes.refused(now, member);
-            self.refused_by(&current.identity().role, *reason);
+            self.on_refused(&current.identity().role, *reason);
         }
-        self.judge(now, MembershipInput::Disconnected { member, parting }, state);
-        for target in state.targets.values_mut().filter(|target| target.who == Some(member)) {
+        self.drive_membership(now, MembershipInput::Disconnected { member, reason: parting }, state);
+        for target in state.targets.values_mut().filter(|target| target.last_member == Some(member)) {
             target.next = now;
         }
     }
@@ -516,18 +525,18 @@ impl LinksActor {
         if let Some(linked) = self.commons.set_link(member, None) {
             linked.connection.close(CloseReason::Removed);
         }
-        self.judge(now, MembershipInput::Forget(member), state);
+        self.drive_membership(now, MembershipInput::Forget(member), state);
         self.commons.forget(member);
         state.addresses.remove(&member);
         state.routes.forget(member);
-        state.targets.retain(|_, target| target.who != Some(member) || target.is_kept());
+        state.targets.retain(|_, target| target.last_member != Some(member) || target.is_pinned());
     }
 
     /// Stores address hints. Hints about this cluster are accepted only from hubs and from its own members.
-    fn hints(&self, now: BootTime, from: &Identity, hints: Vec<Hint>, state: &mut LinksState) {
+    fn on_hints(&self, now: BootTime, from: &Identity, hints: Vec<Hint>, state: &mut LinksState) {
         let own = &self.commons.own;
         let hints = self.commons.read_hints(hints);
-        self.commons.take_foreign(&hints);
+        self.commons.add_foreign_hints(&hints);
         if !from.is_hub() && from.cluster() != own.cluster() {
             return;
         }
@@ -540,12 +549,12 @@ impl LinksActor {
             }
             let known = state.addresses.insert(identity.id, (identity.clone(), address));
             moved |= known.is_none_or(|(_, before)| before != address);
-            self.judge(now, MembershipInput::Known(identity), state);
+            self.drive_membership(now, MembershipInput::Discovered(identity), state);
         }
         if moved {
             let peers = state.addresses.values().map(|(_, address)| *address);
             let peers = peers.filter(|address| !is_relayed(*address));
-            self.config.watcher.peers_known(peers.collect());
+            self.config.observer.on_peer_addresses(peers.collect());
         }
     }
 
@@ -559,15 +568,15 @@ impl LinksActor {
         if !state.membership.is_cut_off() {
             self.commons.refresh(now, state.membership.living_since().into_iter());
         }
-        self.keep_lead(now, state);
-        self.reach_clusters(now, state);
-        self.tend_relays(now, state);
+        self.update_pinned_targets(now, state);
+        self.update_foreign_targets(now, state);
+        self.update_relays(now, state);
     }
 
     /// Closes a connection that the membership core no longer needs, unless a session needs it.
-    fn let_go(&self, member: MemberId) {
-        let lead = self.config.watcher.lead();
-        if lead == Some(self.commons.own.id) || self.config.watcher.kept().contains(&member) {
+    fn release_connection(&self, member: MemberId) {
+        let lead = self.config.observer.lead();
+        if lead == Some(self.commons.own.id) || self.config.observer.pinned_members().contains(&member) {
             return;
         }
         if let Some(connection) = self.commons.link(member) {
@@ -575,16 +584,16 @@ impl LinksActor {
         }
     }
 
-    fn judge(&self, now: BootTime, input: MembershipInput, state: &mut LinksState) {
+    fn drive_membership(&self, now: BootTime, input: MembershipInput, state: &mut LinksState) {
         let mut out = Vec::new();
         state.membership.handle(now, input, &mut out);
         for output in out {
             match output {
                 MembershipOutput::Send { to, probe } => link::send_probe(&self.commons, to, probe),
-                MembershipOutput::Tell { to, rumor } => link::tell_rumor(&self.commons, to, rumor),
+                MembershipOutput::SendRumor { to, rumor } => link::send_rumor(&self.commons, to, rumor),
                 MembershipOutput::Dial(member) => self.dial(now, &member, state),
-                MembershipOutput::Drop(member) => self.let_go(member),
-                MembershipOutput::Outlived(member) => {
+                MembershipOutput::Drop(member) => self.release_connection(member),
+                MembershipOutput::CloseStale(member) => {
                     if let Some(connection) = self.commons.link(member) {
                         connection.close(CloseReason::Unneeded);
                     }
@@ -592,15 +601,15 @@ impl LinksActor {
                 MembershipOutput::Changed { member, liveness } => {
                     tracing::info!(peer = %member, ?liveness, "member");
                     self.commons.set_liveness(member.clone(), liveness);
-                    self.config.watcher.changed(&member, liveness);
+                    self.config.observer.on_liveness_change(&member, liveness);
                 }
-                MembershipOutput::CutOff(cut_off) => self.config.watcher.cut_off(cut_off),
+                MembershipOutput::CutOff(cut_off) => self.config.observer.on_cut_off(cut_off),
             }
         }
     }
 }
 
-async fn accept(commons: Arc<Commons>, myself: ChildRef<LinksMessage>) {
+async fn accept(commons: Arc<SharedState>, myself: ChildRef<LinksMessage>) {
     while let Some(connection) = commons.transport.accept().await {
         let Some(running) = myself.running().await else { return };
         // The send fails only if the actor has just failed; the peer then dials again.
@@ -610,7 +619,7 @@ async fn accept(commons: Arc<Commons>, myself: ChildRef<LinksMessage>) {
 
 async fn tick(myself: ChildRef<LinksMessage>, alarm: Arc<Alarm>) {
     loop {
-        if alarm.goes_off(TICK, TICK_MAX).await {
+        if alarm.wait(TICK, TICK_MAX).await {
             // A tick dropped on a full mailbox is made up for by the next one.
             let _ = myself.try_send(LinksMessage::Tick);
         }

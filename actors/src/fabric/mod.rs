@@ -1,7 +1,7 @@
 //! The fabric: this member's connections, and the gossip about other members that arrives over them.
 //!
-//! [`Commons`] holds the state that many actors read: views of other members, liveness, the connections, and
-//! this member's own facts. The `links` actor maintains the connections: it dials and accepts peers, and
+//! [`SharedState`] holds the state that many actors read: views of other members, liveness, the connections,
+//! and this member's own facts. The `links` actor maintains the connections: it dials and accepts peers, and
 //! drives the membership core, which detects failures.
 //!
 //! Each connection has a few small tasks (`link.rs`) that send gossip (`sender.rs`, `lazy_push.rs`), receive
@@ -9,7 +9,7 @@
 //! through a relay (`routes.rs`, `relays.rs`).
 
 mod budget;
-mod commons;
+mod counters;
 mod echo;
 mod foreign;
 mod inspect;
@@ -17,9 +17,9 @@ mod link;
 mod links;
 mod relays;
 mod routes;
-mod spoken;
+mod shared_state;
 
-pub use commons::{Commons, Linked};
 pub use inspect::{InspectError, InspectReply, InspectRequest, Inspector, inspect};
-pub use links::{LinksConfig, LinksMessage, Watcher, links_child};
-pub use routes::Way;
+pub use links::{LinksConfig, LinksMessage, LinksObserver, links_child};
+pub use routes::RouteKind;
+pub use shared_state::{PeerLink, SharedState};

@@ -10,24 +10,24 @@ use std::net::SocketAddr;
 use codeco_membership::View;
 use codeco_protocol::gossip::{Hint, NOWHERE};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
-use codeco_transport::identity::Expected;
+use codeco_transport::identity::ExpectedPeer;
 use codeco_transport::{ConnectError, PeerConnection, RelayError, is_relayed};
 
-use super::commons::Commons;
-use super::routes::Way;
+use super::routes::RouteKind;
+use super::shared_state::SharedState;
 
 /// One attempt to reach a member.
 #[derive(Debug, Clone)]
-pub(super) struct Try {
-    pub(super) way: Way,
+pub(super) struct DialAttempt {
+    pub(super) way: RouteKind,
     /// The member's address, or its virtual address if it has none.
     pub(super) address: SocketAddr,
-    /// The member and the relays to ask, for [`Way::Relayed`].
+    /// The member and the relays to ask, for [`RouteKind::Relayed`].
     pub(super) through: Option<(MemberId, Vec<MemberId>)>,
-    pub(super) expected: Expected,
+    pub(super) expected: ExpectedPeer,
 }
 
-impl Commons {
+impl SharedState {
     /// Returns `true` if `peer` may relay for this member.
     fn is_relay(&self, peer: &Identity, lead: Option<MemberId>, configured: &BTreeSet<MemberId>) -> bool {
         // The lead of the own cluster is known; for other clusters, rely on the peer's own claim.
@@ -41,7 +41,7 @@ impl Commons {
 
     /// Updates which connected peers may relay for this member, and whether this member relays. Must be
     /// called periodically.
-    pub(super) fn tend_relays(&self, lead: Option<MemberId>, configured: &BTreeSet<MemberId>) {
+    pub(super) fn update_relays(&self, lead: Option<MemberId>, configured: &BTreeSet<MemberId>) {
         let relaying = self.transport.relaying();
         relaying.serve(self.own.is_hub() || lead == Some(self.own.id));
         let (links, mut relays) = (self.links(), Vec::new());
@@ -79,11 +79,11 @@ impl Commons {
     /// publishes, or the observed one if it listens on all addresses. [`NOWHERE`] if no address was observed,
     /// or if only its own cluster can dial it.
     pub(super) fn dialable(&self, view: &View, of: Option<&ClusterName>) -> Option<SocketAddr> {
-        let told = view.member()?.address;
+        let published = view.member()?.address;
         if view.dials_out_only() && view.identity.cluster() != of {
             return Some(NOWHERE);
         }
-        if let Some(told) = told.filter(|told| !told.ip().is_unspecified()) {
+        if let Some(told) = published.filter(|told| !told.ip().is_unspecified()) {
             return Some(told);
         }
         let seen = self.link(view.identity.id).map(|connection| connection.remote_addr());
@@ -97,7 +97,7 @@ impl Commons {
         let meant = hints.into_iter().filter(|hint| !is_relayed(hint.address));
         meant
             .map(|hint| {
-                let address = if hint.is_somewhere() {
+                let address = if hint.has_address() {
                     hint.address
                 } else {
                     self.transport.relaying().address_of(hint.identity.id)
@@ -108,8 +108,8 @@ impl Commons {
     }
 
     /// Carries out a dial attempt.
-    pub(super) async fn reach(&self, attempt: Try) -> Result<PeerConnection, ConnectError> {
-        let Try { address, through, expected, .. } = attempt;
+    pub(super) async fn dial(&self, attempt: DialAttempt) -> Result<PeerConnection, ConnectError> {
+        let DialAttempt { address, through, expected, .. } = attempt;
         let Some((member, relays)) = through else {
             return self.transport.connect(address, expected).await;
         };

@@ -34,14 +34,14 @@ const MEMBERS_MAX: usize = codeco_membership::MEMBERS_MAX;
 
 /// The kind of route to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum RouteKind {
     /// To the member's own address.
     Direct,
     /// Through a relay.
     Relayed,
 }
 
-impl Way {
+impl RouteKind {
     pub(super) fn of(connection: &PeerConnection) -> Self {
         if connection.is_relayed() { Self::Relayed } else { Self::Direct }
     }
@@ -66,16 +66,16 @@ pub(super) struct Routes {
 impl Routes {
     /// Returns the route to try next; `None` if there is none. `addressed` is true if the member's address is
     /// known, and `relays` is the number of available relays.
-    pub(super) fn choose(&self, member: MemberId, addressed: bool, relays: usize) -> Option<Way> {
+    pub(super) fn choose(&self, member: MemberId, addressed: bool, relays: usize) -> Option<RouteKind> {
         let route = self.members.get(&member).copied().unwrap_or_default();
         match (addressed, relays > 0) {
             (false, false) => None,
-            (false, true) => Some(Way::Relayed),
-            (true, false) => Some(Way::Direct),
+            (false, true) => Some(RouteKind::Relayed),
+            (true, false) => Some(RouteKind::Direct),
             (true, true) => {
                 let direct =
                     route.direct_failures < DIRECT_TRIES || route.relay_failures >= route.direct_failures;
-                Some(if direct { Way::Direct } else { Way::Relayed })
+                Some(if direct { RouteKind::Direct } else { RouteKind::Relayed })
             }
         }
     }
@@ -96,11 +96,11 @@ impl Routes {
     }
 
     /// Records a failed attempt to reach `member` by this route.
-    pub(super) fn failed(&mut self, member: MemberId, way: Way) {
+    pub(super) fn failed(&mut self, member: MemberId, way: RouteKind) {
         let route = self.route(member);
         let failures = match way {
-            Way::Direct => &mut route.direct_failures,
-            Way::Relayed => &mut route.relay_failures,
+            RouteKind::Direct => &mut route.direct_failures,
+            RouteKind::Relayed => &mut route.relay_failures,
         };
         *failures = failures.saturating_add(1);
     }
@@ -117,13 +117,13 @@ impl Routes {
     }
 
     /// Returns `true` during the back-off after a refusal by `member`.
-    pub(super) fn refuses(&self, now: BootTime, member: MemberId) -> bool {
+    pub(super) fn is_backing_off(&self, now: BootTime, member: MemberId) -> bool {
         self.refused.get(&member).is_some_and(|(until, _)| now < *until)
     }
 
     /// Records that `member` is connected by this route.
-    pub(super) fn connected(&mut self, now: BootTime, member: MemberId, way: Way) {
-        if way == Way::Direct {
+    pub(super) fn connected(&mut self, now: BootTime, member: MemberId, way: RouteKind) {
+        if way == RouteKind::Direct {
             self.members.remove(&member);
             return;
         }
@@ -168,7 +168,7 @@ mod tests {
             ways.push(way);
             routes.failed(M, way);
         }
-        use Way::{Direct as D, Relayed as R};
+        use RouteKind::{Direct as D, Relayed as R};
         assert_eq!(ways, [D, D, R, R, D, R, D, R]);
         assert_eq!(routes.choose(M, true, 0), Some(D), "nobody relays");
         assert_eq!(routes.choose(M, false, 1), Some(R), "nobody knows where it is");
@@ -179,35 +179,35 @@ mod tests {
     fn way_that_has_worked_is_used_again_until_it_fails() {
         let mut routes = Routes::default();
         for _ in 0..2 {
-            routes.failed(M, Way::Direct);
+            routes.failed(M, RouteKind::Direct);
         }
-        routes.failed(M, Way::Relayed);
-        routes.connected(BootTime(0), M, Way::Relayed);
-        assert_eq!(routes.choose(M, true, 1), Some(Way::Relayed));
-        routes.connected(BootTime(0), M, Way::Direct);
-        assert_eq!(routes.choose(M, true, 1), Some(Way::Direct));
-        routes.failed(M, Way::Direct);
-        assert_eq!(routes.choose(M, true, 1), Some(Way::Direct));
+        routes.failed(M, RouteKind::Relayed);
+        routes.connected(BootTime(0), M, RouteKind::Relayed);
+        assert_eq!(routes.choose(M, true, 1), Some(RouteKind::Relayed));
+        routes.connected(BootTime(0), M, RouteKind::Direct);
+        assert_eq!(routes.choose(M, true, 1), Some(RouteKind::Direct));
+        routes.failed(M, RouteKind::Direct);
+        assert_eq!(routes.choose(M, true, 1), Some(RouteKind::Direct));
     }
 
     #[test]
     fn direct_way_beside_a_relayed_connection_is_tried_soon_if_it_never_was_and_ever_more_rarely() {
         let mut routes = Routes::default();
         assert!(!routes.upgrade_due(BootTime(u64::MAX), M), "not connected at all");
-        routes.connected(BootTime(0), M, Way::Relayed);
+        routes.connected(BootTime(0), M, RouteKind::Relayed);
         let (mut now, mut tries) = (BootTime(0), Vec::new());
         while now < BootTime(0) + Micros::from_secs(4 * 3_600) {
             if routes.upgrade_due(now, M) {
                 tries.push(now.0 / 1_000_000);
-                routes.connected(now, M, Way::Relayed);
+                routes.connected(now, M, RouteKind::Relayed);
             }
             now = now + Micros::from_millis(500);
         }
         assert_eq!(tries, [0, 60, 180, 420, 900, 1_860, 3_780, 7_380, 10_980]);
 
         let mut failed = Routes::default();
-        failed.failed(M, Way::Direct);
-        failed.connected(BootTime(0), M, Way::Relayed);
+        failed.failed(M, RouteKind::Direct);
+        failed.connected(BootTime(0), M, RouteKind::Relayed);
         assert!(!failed.upgrade_due(BootTime(59_000_000), M) && failed.upgrade_due(BootTime(60_000_000), M));
     }
 
@@ -216,7 +216,7 @@ mod tests {
         let (mut routes, mut now, mut waits) = (Routes::default(), BootTime(0), Vec::new());
         let first_try = |routes: &Routes, from: BootTime| {
             let tries = (0..).map(|tenths| from + Micros::from_millis(100 * tenths));
-            tries.into_iter().find(|at| !routes.refuses(*at, M)).unwrap()
+            tries.into_iter().find(|at| !routes.is_backing_off(*at, M)).unwrap()
         };
         for _ in 0..8 {
             routes.refused(now, M);
@@ -225,7 +225,7 @@ mod tests {
             now = next;
         }
         assert_eq!(waits, [5, 10, 20, 40, 80, 160, 300, 300], "tenths of a second");
-        assert!(!routes.refuses(BootTime(0), R[0]), "others are dialled");
+        assert!(!routes.is_backing_off(BootTime(0), R[0]), "others are dialled");
         now = now + REFUSED_LAST;
         routes.refused(now, M);
         assert_eq!(first_try(&routes, now).since(now), REFUSED_FIRST);
@@ -235,12 +235,12 @@ mod tests {
     fn relays_are_asked_from_the_best_and_all_of_them_in_the_end() {
         let mut routes = Routes::default();
         assert_eq!(routes.pick(M, &R), [R[0], R[1]]);
-        routes.failed(M, Way::Relayed);
+        routes.failed(M, RouteKind::Relayed);
         assert_eq!(routes.pick(M, &R), [R[2], R[0]]);
         assert_eq!(routes.pick(M, &R[..1]), [R[0]]);
         assert!(routes.pick(M, &[]).is_empty());
         for _ in 0..100 {
-            routes.failed(M, Way::Relayed);
+            routes.failed(M, RouteKind::Relayed);
             assert_eq!(routes.pick(M, &R).len(), 2);
         }
     }
@@ -249,7 +249,7 @@ mod tests {
     fn routes_are_bounded() {
         let mut routes = Routes::default();
         for member in 0..3 * MEMBERS_MAX as u128 {
-            routes.failed(MemberId(member), Way::Direct);
+            routes.failed(MemberId(member), RouteKind::Direct);
             routes.refused(BootTime(0), MemberId(member));
             assert!(routes.members.len().max(routes.refused.len()) <= MEMBERS_MAX);
         }

@@ -1,3 +1,5 @@
+//! Tests of journal files.
+
 use bincode::{Decode, Encode};
 
 use super::*;
@@ -15,7 +17,7 @@ fn line(text: &str) -> Line {
     Line(text.into())
 }
 
-fn open(path: &Path) -> Opened<Line> {
+fn open(path: &Path) -> OpenedJournal<Line> {
     Journal::open(path, "test").unwrap()
 }
 

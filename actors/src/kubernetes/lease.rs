@@ -26,10 +26,10 @@ use crate::clock::boot_now;
 /// Annotation: the term of the holder, `NUMBER/MEMBER`.
 const TERM: &str = "codeco.he-codeco.eu/term";
 /// Timeout of a request to the API server.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time until which this process holds the Lease; `None` if it does not hold it.
-pub type Held = watch::Receiver<Option<BootTime>>;
+pub type LeaseExpiry = watch::Receiver<Option<BootTime>>;
 
 /// A process's application for a Lease.
 #[derive(Debug, Clone)]
@@ -37,13 +37,13 @@ pub struct Candidacy {
     /// Name of the Lease, in the namespace of this process's pod or of the kubeconfig's context.
     pub name: String,
     /// The candidate's holder identity.
-    pub own: String,
+    pub holder: String,
     /// The term in which the candidate was elected, if any.
     pub term: Option<Term>,
     /// Duration of the Lease in seconds. It is renewed five times within that duration.
-    pub lasts: i32,
+    pub duration_seconds: i32,
     /// The consequence of not holding the Lease, for the log.
-    pub without: &'static str,
+    pub impact: &'static str,
 }
 
 /// The relevant parts of a Lease.
@@ -55,29 +55,29 @@ struct Record {
 
 #[derive(Debug)]
 struct Candidate {
-    wants: Candidacy,
+    candidacy: Candidacy,
     /// The current record, and the time when it was first observed.
-    seen: Option<(Record, BootTime)>,
+    observed: Option<(Record, BootTime)>,
 }
 
 impl Candidacy {
     fn renew_every(&self) -> Duration {
-        Duration::from_secs(u64::try_from(self.lasts).unwrap_or(0)) / 5
+        Duration::from_secs(u64::try_from(self.duration_seconds).unwrap_or(0)) / 5
     }
 
     /// A holder that could not renew the Lease for this long has lost it.
     fn renew_within(&self) -> Micros {
-        Micros::from_secs(u64::try_from(self.lasts).unwrap_or(0) * 2 / 3)
+        Micros::from_secs(u64::try_from(self.duration_seconds).unwrap_or(0) * 2 / 3)
     }
 }
 
 impl Candidate {
     /// Returns the spec to write, if any: a renewal or a takeover.
-    fn wish(&mut self, found: Option<&Record>, now: BootTime, wall: Timestamp) -> Option<LeaseSpec> {
+    fn next_spec(&mut self, found: Option<&Record>, now: BootTime, wall: Timestamp) -> Option<LeaseSpec> {
         let time = Some(MicroTime(wall));
         let taken = |transitions| LeaseSpec {
-            holder_identity: Some(self.wants.own.clone()),
-            lease_duration_seconds: Some(self.wants.lasts),
+            holder_identity: Some(self.candidacy.holder.clone()),
+            lease_duration_seconds: Some(self.candidacy.duration_seconds),
             acquire_time: time.clone(),
             renew_time: time.clone(),
             lease_transitions: Some(transitions),
@@ -85,19 +85,19 @@ impl Candidate {
         };
         let Some(found) = found else { return Some(taken(0)) };
         let holder = found.spec.holder_identity.as_deref().unwrap_or_default();
-        if holder == self.wants.own && found.term == self.wants.term {
+        if holder == self.candidacy.holder && found.term == self.candidacy.term {
             return Some(LeaseSpec { renew_time: time, ..found.spec.clone() });
         }
-        let since = match &self.seen {
+        let since = match &self.observed {
             Some((seen, since)) if seen == found => *since,
             _ => {
-                self.seen = Some((found.clone(), now));
+                self.observed = Some((found.clone(), now));
                 now
             }
         };
-        let lasts = found.spec.lease_duration_seconds.unwrap_or(self.wants.lasts);
+        let lasts = found.spec.lease_duration_seconds.unwrap_or(self.candidacy.duration_seconds);
         let is_over = holder.is_empty()
-            || found.term < self.wants.term
+            || found.term < self.candidacy.term
             || now.since(since) >= Micros::from_secs(u64::try_from(lasts).unwrap_or(0));
         is_over.then(|| taken(found.spec.lease_transitions.unwrap_or(0).saturating_add(1)))
     }
@@ -113,10 +113,10 @@ impl Record {
     }
 }
 
-async fn answer<T>(asked: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
-    match tokio::time::timeout(ANSWER_MAX, asked).await {
+async fn with_timeout<T>(asked: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", ANSWER_MAX.as_secs())),
+        Err(_) => Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
     }
 }
 
@@ -138,9 +138,9 @@ async fn write(
     lease.spec = Some(spec);
     let parameters = PostParams::default();
     if is_new {
-        answer(api.create(&parameters, &lease)).await
+        with_timeout(api.create(&parameters, &lease)).await
     } else {
-        answer(api.replace(&wants.name, &parameters, &lease)).await
+        with_timeout(api.replace(&wants.name, &parameters, &lease)).await
     }
 }
 
@@ -152,17 +152,17 @@ pub async fn keep(
     mut stopped: watch::Receiver<bool>,
 ) {
     let api: Api<Lease> = Api::default_namespaced(client);
-    let mut candidate = Candidate { wants: wants.clone(), seen: None };
+    let mut candidate = Candidate { candidacy: wants.clone(), observed: None };
     let mut own = None;
-    let mut is_told = false;
+    let mut has_warned = false;
     loop {
         let result = step(&api, &mut candidate, &mut own, &held).await;
         if let Err(error) = &result
-            && !is_told
+            && !has_warned
         {
-            tracing::warn!(error, "the Lease {} is not to be had: {}", wants.name, wants.without);
+            tracing::warn!(error, "the Lease {} is not to be had: {}", wants.name, wants.impact);
         }
-        is_told = result.is_err();
+        has_warned = result.is_err();
         tokio::select! {
             () = tokio::time::sleep(wants.renew_every()) => {}
             // A dropped sender also stops the loop.
@@ -170,9 +170,14 @@ pub async fn keep(
         }
     }
     if held.send_replace(None).is_some()
-        && let Err(error) = give_back(&api, &wants).await
+        && let Err(error) = release(&api, &wants).await
     {
-        tracing::info!(error, "the Lease {} was not given back; it ends in {} s", wants.name, wants.lasts);
+        tracing::info!(
+            error,
+            "the Lease {} was not given back; it ends in {} s",
+            wants.name,
+            wants.duration_seconds
+        );
     }
 }
 
@@ -187,25 +192,25 @@ async fn step(
     let now = boot_now();
     let found = match own.take() {
         Some(written) => Some(written),
-        None => answer(api.get_opt(&candidate.wants.name)).await?,
+        None => with_timeout(api.get_opt(&candidate.candidacy.name)).await?,
     };
     let record = found.as_ref().map(Record::of);
-    let Some(wish) = candidate.wish(record.as_ref(), boot_now(), Timestamp::now()) else {
+    let Some(spec) = candidate.next_spec(record.as_ref(), boot_now(), Timestamp::now()) else {
         held.send_replace(None);
         return Ok(());
     };
-    *own = Some(write(api, &candidate.wants, found, wish).await?);
-    if held.send_replace(Some(now + candidate.wants.renew_within())).is_none() {
-        tracing::info!("holds the Lease {}", candidate.wants.name);
+    *own = Some(write(api, &candidate.candidacy, found, spec).await?);
+    if held.send_replace(Some(now + candidate.candidacy.renew_within())).is_none() {
+        tracing::info!("holds the Lease {}", candidate.candidacy.name);
     }
     Ok(())
 }
 
 /// Releases the Lease, so that the next candidate can take it at once.
-async fn give_back(api: &Api<Lease>, wants: &Candidacy) -> Result<(), String> {
-    let Some(found) = answer(api.get_opt(&wants.name)).await? else { return Ok(()) };
+async fn release(api: &Api<Lease>, wants: &Candidacy) -> Result<(), String> {
+    let Some(found) = with_timeout(api.get_opt(&wants.name)).await? else { return Ok(()) };
     let spec = found.spec.clone().unwrap_or_default();
-    if spec.holder_identity.as_ref() != Some(&wants.own) {
+    if spec.holder_identity.as_ref() != Some(&wants.holder) {
         return Ok(());
     }
     let free = LeaseSpec { holder_identity: Some(String::new()), lease_duration_seconds: Some(1), ..spec };
@@ -223,8 +228,14 @@ mod tests {
     }
 
     fn candidate(own: &str, term: Option<Term>) -> Candidate {
-        let wants = Candidacy { name: "it".into(), own: own.into(), term, lasts: 15, without: "nothing" };
-        Candidate { wants, seen: None }
+        let wants = Candidacy {
+            name: "it".into(),
+            holder: own.into(),
+            term,
+            duration_seconds: 15,
+            impact: "nothing",
+        };
+        Candidate { candidacy: wants, observed: None }
     }
 
     fn record(spec: &LeaseSpec, term: Option<Term>) -> Record {
@@ -235,24 +246,24 @@ mod tests {
     fn lease_is_renewed_by_its_holder_and_taken_over_once_its_record_has_rested_for_as_long_as_it_lasts() {
         let wall = Timestamp::UNIX_EPOCH;
         let (mut one, mut two) = (candidate("one", None), candidate("two", None));
-        let first = one.wish(None, at(0), wall).unwrap();
+        let first = one.next_spec(None, at(0), wall).unwrap();
         assert_eq!((first.holder_identity.as_deref(), first.lease_transitions), (Some("one"), Some(0)));
         let found = record(&first, None);
-        assert_eq!(two.wish(Some(&found), at(100), wall), None, "seen only now, whatever its times say");
+        assert_eq!(two.next_spec(Some(&found), at(100), wall), None, "seen only now, whatever its times say");
 
         let later = wall + std::time::Duration::from_secs(2);
-        let renewed = one.wish(Some(&found), at(2), later).unwrap();
+        let renewed = one.next_spec(Some(&found), at(2), later).unwrap();
         assert_eq!(renewed.acquire_time, first.acquire_time);
         assert_ne!(renewed.renew_time, first.renew_time);
         let found = record(&renewed, None);
-        assert_eq!(two.wish(Some(&found), at(114), wall), None, "renewed");
-        assert_eq!(two.wish(Some(&found), at(128), wall), None);
-        let taken = two.wish(Some(&found), at(129), wall).unwrap();
+        assert_eq!(two.next_spec(Some(&found), at(114), wall), None, "renewed");
+        assert_eq!(two.next_spec(Some(&found), at(128), wall), None);
+        let taken = two.next_spec(Some(&found), at(129), wall).unwrap();
         assert_eq!((taken.holder_identity.as_deref(), taken.lease_transitions), (Some("two"), Some(1)));
-        assert_eq!(one.wish(Some(&record(&taken, None)), at(30), wall), None, "it has lost it");
+        assert_eq!(one.next_spec(Some(&record(&taken, None)), at(30), wall), None, "it has lost it");
 
         let free = LeaseSpec { holder_identity: Some(String::new()), ..taken };
-        assert!(one.wish(Some(&record(&free, None)), at(31), wall).is_some(), "given back");
+        assert!(one.next_spec(Some(&record(&free, None)), at(31), wall).is_some(), "given back");
     }
 
     #[test]
@@ -260,13 +271,13 @@ mod tests {
         let term = |number| Some(Term { number, owner: MemberId::default() });
         let wall = Timestamp::UNIX_EPOCH;
         let (mut old, mut new) = (candidate("old", term(4)), candidate("new", term(5)));
-        let first = record(&old.wish(None, at(0), wall).unwrap(), term(4));
-        let taken = record(&new.wish(Some(&first), at(1), wall).unwrap(), term(5));
-        assert_eq!(old.wish(Some(&taken), at(2), wall), None, "it hears of its successor");
+        let first = record(&old.next_spec(None, at(0), wall).unwrap(), term(4));
+        let taken = record(&new.next_spec(Some(&first), at(1), wall).unwrap(), term(5));
+        assert_eq!(old.next_spec(Some(&taken), at(2), wall), None, "it hears of its successor");
         // Terms start over when the agents are reinstalled.
-        assert!(old.wish(Some(&taken), at(17), wall).is_some());
+        assert!(old.next_spec(Some(&taken), at(17), wall).is_some());
         let mut again = candidate("old", term(6));
-        let wish = again.wish(Some(&first), at(1), wall).unwrap();
+        let wish = again.next_spec(Some(&first), at(1), wall).unwrap();
         assert_eq!(wish.lease_transitions, Some(1), "elected again");
     }
 }

@@ -94,12 +94,12 @@ fn connect(config: Config) -> Result<Client, String> {
 /// Back-off for restarting a watch on an unreachable API server. Kube's default grows to a minute, during
 /// which a recovered cluster would still be considered unreachable.
 #[derive(Debug)]
-pub struct WatchAgain {
+pub struct WatchBackoff {
     next: Duration,
     longest: Duration,
 }
 
-impl WatchAgain {
+impl WatchBackoff {
     const FIRST: Duration = Duration::from_millis(500);
 
     /// Creates a back-off that doubles up to `longest`. Choose a longer limit if many processes watch.
@@ -109,7 +109,7 @@ impl WatchAgain {
     }
 }
 
-impl Iterator for WatchAgain {
+impl Iterator for WatchBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
@@ -120,7 +120,7 @@ impl Iterator for WatchAgain {
     }
 }
 
-impl Backoff for WatchAgain {
+impl Backoff for WatchBackoff {
     fn reset(&mut self) {
         self.next = Self::FIRST;
     }

@@ -63,22 +63,22 @@ impl Counters {
         true
     }
 
-    pub(super) fn note_left(&self) {
+    pub(super) fn record_dequeued(&self) {
         self.depth.fetch_sub(1, Relaxed);
     }
 
-    pub(super) fn note_handled(&self, wait: std::time::Duration) {
+    pub(super) fn record_handled(&self, wait: std::time::Duration) {
         self.handled.fetch_add(1, Relaxed);
         self.wait.record(wait);
     }
 
     /// Counts a panic or an error that ended the actor.
-    pub fn note_failure(&self) {
+    pub fn record_failure(&self) {
         self.failures.fetch_add(1, Relaxed);
     }
 
     /// Counts a start after a failure.
-    pub fn note_restart(&self) {
+    pub fn record_restart(&self) {
         self.restarts.fetch_add(1, Relaxed);
     }
 
@@ -162,7 +162,7 @@ struct Rate {
 
 impl Rate {
     #[allow(clippy::cast_precision_loss)]
-    fn look(&mut self, now: Instant, handled: u64) -> f64 {
+    fn sample(&mut self, now: Instant, handled: u64) -> f64 {
         let (since, before) = match self.mark {
             Some((at, _)) if now.duration_since(at) < RATE_SPAN_MIN => return self.last,
             Some((at, before)) if now.duration_since(at) <= RATE_SPAN_MAX => (at, before),
@@ -218,7 +218,7 @@ impl ActorEntry {
     pub fn report(&self) -> ActorReport {
         let counters = self.counters.snapshot();
         let mut status = lock(&self.status);
-        let handled_per_second = status.rate.look(Instant::now(), counters.handled);
+        let handled_per_second = status.rate.sample(Instant::now(), counters.handled);
         ActorReport {
             name: self.name.clone(),
             parent: self.parent.clone(),
@@ -296,9 +296,9 @@ mod tests {
     #[test]
     fn actor_registered_again_keeps_its_counters() {
         let list = Introspection::default();
-        list.register("ledger", Some("agent")).counters().note_failure();
+        list.register("ledger", Some("agent")).counters().record_failure();
         let again = list.register("ledger", Some("agent"));
-        again.counters().note_restart();
+        again.counters().record_restart();
         let report = &list.list()[0];
         assert_eq!((report.name.as_str(), report.parent.as_deref()), ("agent/ledger", Some("agent")));
         assert_eq!((report.counters.failures, report.counters.restarts), (1, 1));
@@ -317,10 +317,10 @@ mod tests {
         let born = Instant::now();
         let at = |seconds: f64| born + Duration::from_secs_f64(seconds);
         let mut rate = Rate { born, mark: None, last: 0.0 };
-        assert!((rate.look(at(10.0), 50) - 5.0).abs() < 1e-9);
-        assert!((rate.look(at(12.0), 250) - 100.0).abs() < 1e-9);
-        assert!((rate.look(at(12.1), 9_999) - 100.0).abs() < 1e-9, "too soon to tell anything new");
-        assert!((rate.look(at(200.0), 400) - 2.0).abs() < 1e-9);
+        assert!((rate.sample(at(10.0), 50) - 5.0).abs() < 1e-9);
+        assert!((rate.sample(at(12.0), 250) - 100.0).abs() < 1e-9);
+        assert!((rate.sample(at(12.1), 9_999) - 100.0).abs() < 1e-9, "too soon to tell anything new");
+        assert!((rate.sample(at(200.0), 400) - 2.0).abs() < 1e-9);
     }
 
     #[test]

@@ -26,7 +26,7 @@ impl<M> Tracked<M> {
     /// Never: only this and a refused send take the message, and both consume the wrapper.
     #[must_use]
     pub fn open(mut self) -> M {
-        self.entry.counters().note_handled(self.sent_at.elapsed());
+        self.entry.counters().record_handled(self.sent_at.elapsed());
         match self.message.take() {
             Some(message) => message,
             None => unreachable!("a tracked message is opened once"),
@@ -36,7 +36,7 @@ impl<M> Tracked<M> {
 
 impl<M> Drop for Tracked<M> {
     fn drop(&mut self) {
-        self.entry.counters().note_left();
+        self.entry.counters().record_dequeued();
     }
 }
 

@@ -92,10 +92,10 @@ fn virtualisation(cpuinfo: &str, readings: &Readings) -> String {
 /// Returns the disk's free share in percent. Keeps the last published value until it is off by five or more,
 /// so that the fact rarely changes and does not flap at a boundary.
 #[must_use]
-pub(crate) fn free_percent(disk: Option<(Bytes, Bytes)>, told: Option<u64>) -> Option<u64> {
+pub(crate) fn free_percent(disk: Option<(Bytes, Bytes)>, published: Option<u64>) -> Option<u64> {
     let (all, free) = disk?;
     let now = free.0.saturating_mul(100).checked_div(all.0)?.min(100);
-    Some(told.filter(|told| told.abs_diff(now) < 5).unwrap_or(now))
+    Some(published.filter(|told| told.abs_diff(now) < 5).unwrap_or(now))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Meta Data Manager: discovered and declared facts about this node, each with its age.
 //!
 //! The facts are gossiped as one entry of the node's map ([`HostFact`]), and republished only on a change.
-//! The node scans its host every [`LOOK_SECONDS`], and its heartbeat shows that it is alive. So a fact is at
+//! The node scans its host every [`SCAN_SECONDS`], and its heartbeat shows that it is alive. So a fact is at
 //! most as old as that heartbeat plus one scan interval.
 //!
 //! | file | concept |
@@ -11,10 +11,10 @@
 //! | `views` | API views of facts, and node selection |
 
 mod host;
-mod look;
+mod scanner;
 mod views;
 
 pub use codeco_protocol::gossip::HostFact;
 pub use host::{Readings, facts};
-pub use look::{LOOK_SECONDS, Looker};
-pub use views::{fact_views, selected};
+pub use scanner::{HostScanner, SCAN_SECONDS};
+pub use views::{fact_views, is_selected};

@@ -62,7 +62,7 @@ fn energy(fact: &EnergyFact) -> Vec<(&'static str, String)> {
 /// Returns the facts that an operator declared for a node. Undeclared facts are omitted, not shown as none.
 fn declared(node: &NodeFacts) -> Vec<(&'static str, String)> {
     let watts = |power: MilliWatts| format!("{} W", power.as_f64() / 1_000.0);
-    let level = |level: Option<Level>| level.map(|level| level.word().to_owned());
+    let level = |level: Option<Level>| level.map(|level| level.as_str().to_owned());
     let traits = &node.traits;
     let all = [
         ("compliance", level(traits.compliance)),
@@ -88,7 +88,7 @@ impl std::fmt::Display for Thousandths {
 /// Returns `true` if the node matches the selector. A key is a label, a fact as `fact/NAME`, or a data source
 /// as `data-source/NAME`.
 #[must_use]
-pub fn selected(node: &NodeView, selector: &Selector) -> bool {
+pub fn is_selected(node: &NodeView, selector: &Selector) -> bool {
     let text = selector.to_string();
     // An architecture has two names; compare the node's under the name that the selector uses.
     let as_asked = |has: &str| {

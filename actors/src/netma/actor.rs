@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use codeco_membership::network::{LinkState, Netma, Seen};
+use codeco_membership::network::{LinkState, Netma, PeerSample};
 use codeco_protocol::api::LinkView;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
@@ -12,16 +12,17 @@ use codeco_protocol::units::Micros;
 use futures::FutureExt as _;
 
 use crate::clock::boot_now;
-use crate::fabric::Commons;
-use crate::process::{Pace, PeriodicMessage, following_child};
+use crate::fabric::SharedState;
+use crate::process::{IntervalBounds, PeriodicMessage, change_driven_child};
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 
 /// Interval between samples; shorter when a connection has opened or closed.
-const LOOK: Pace = Pace { least: Duration::from_millis(250), most: Duration::from_secs(1) };
+const SAMPLE_INTERVAL: IntervalBounds =
+    IntervalBounds { min: Duration::from_millis(250), max: Duration::from_secs(1) };
 
 /// An update for the rest of this process. Gossip to other members is handled in this module.
 #[derive(Debug, Clone, PartialEq)]
-pub enum NetworkWord {
+pub enum NetworkUpdate {
     /// All round-trip times, sent when some have changed.
     RoundTrips(Vec<(MemberId, Micros)>),
     /// The own network coordinate, sent when it has moved.
@@ -29,21 +30,21 @@ pub enum NetworkWord {
 }
 
 /// This process's measurements of the network. Outlives restarts of its actor.
-pub struct NetworkEye {
-    commons: Arc<Commons>,
+pub struct NetworkMonitor {
+    commons: Arc<SharedState>,
     core: Mutex<Netma>,
 }
 
-impl std::fmt::Debug for NetworkEye {
+impl std::fmt::Debug for NetworkMonitor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "NetworkEye({})", self.commons.own)
     }
 }
 
-impl NetworkEye {
+impl NetworkMonitor {
     /// Creates a monitor without measurements.
     #[must_use]
-    pub fn new(commons: Arc<Commons>) -> Arc<Self> {
+    pub fn new(commons: Arc<SharedState>) -> Arc<Self> {
         let seed = u64::try_from(commons.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
         Arc::new(Self { commons, core: Mutex::new(Netma::new(seed, boot_now())) })
     }
@@ -53,12 +54,12 @@ impl NetworkEye {
     }
 
     /// Samples all links once and gossips any significant changes. Returns the updates for this process.
-    pub fn look(&self) -> Vec<NetworkWord> {
-        let mut seen: BTreeMap<MemberId, Seen> = BTreeMap::new();
-        let nothing = Seen { path: None, believed: None, point: None, echo: None };
+    pub fn sample(&self) -> Vec<NetworkUpdate> {
+        let mut seen: BTreeMap<MemberId, PeerSample> = BTreeMap::new();
+        let nothing = PeerSample { path: None, liveness: None, point: None, echo: None };
         let mut echoes = self.commons.take_echoes(boot_now());
         for (identity, liveness) in self.commons.members() {
-            seen.insert(identity.id, Seen { believed: Some(liveness), ..nothing });
+            seen.insert(identity.id, PeerSample { liveness: Some(liveness), ..nothing });
         }
         for (member, linked) in self.commons.links().iter() {
             seen.entry(*member).or_insert(nothing).path = Some(linked.connection.path());
@@ -67,17 +68,17 @@ impl NetworkEye {
             seen.point = self.commons.point(*member);
             seen.echo = echoes.remove(member);
         }
-        let told = self.core().look(boot_now(), &seen);
-        for member in told.probe {
+        let output = self.core().update(boot_now(), &seen);
+        for member in output.probe {
             self.commons.send_echo(member, boot_now());
         }
-        let mut words = Vec::new();
-        words.extend(told.round_trips.map(NetworkWord::RoundTrips));
-        if let Some(coordinate) = told.coordinate {
+        let mut updates = Vec::new();
+        updates.extend(output.round_trips.map(NetworkUpdate::RoundTrips));
+        if let Some(coordinate) = output.coordinate {
             self.commons.set_own_point(coordinate);
-            words.push(NetworkWord::Coordinate(coordinate));
+            updates.push(NetworkUpdate::Coordinate(coordinate));
         }
-        words
+        updates
     }
 
     /// Returns this member's network coordinate.
@@ -106,18 +107,18 @@ impl NetworkEye {
 /// good value for `pace`. `on_update` receives the updates for this process. An update that it drops is made
 /// up for at the next change.
 pub fn netma_child(
-    eye: &Arc<NetworkEye>,
+    monitor: &Arc<NetworkMonitor>,
     policy: Policy,
     pace: Micros,
-    hear: impl Fn(NetworkWord) + Send + Sync + 'static,
+    on_update: impl Fn(NetworkUpdate) + Send + Sync + 'static,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
-    eye.core().set_pace(pace);
-    let follows = vec![eye.commons.follow_links()];
-    let (eye, hear) = (Arc::clone(eye), Arc::new(hear));
-    following_child("netma", policy, LOOK, follows, move || {
+    monitor.core().set_pace(pace);
+    let follows = vec![monitor.commons.subscribe_link_changes()];
+    let (eye, hear) = (Arc::clone(monitor), Arc::new(on_update));
+    change_driven_child("netma", policy, SAMPLE_INTERVAL, follows, move || {
         let (eye, hear) = (Arc::clone(&eye), Arc::clone(&hear));
         async move {
-            eye.look().into_iter().for_each(|word| hear(word));
+            eye.sample().into_iter().for_each(|word| hear(word));
             Ok(())
         }
         .boxed()

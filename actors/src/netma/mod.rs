@@ -1,8 +1,9 @@
-//! Network Management and Adaptation (NetMA): the actor around [`codeco_membership::network`], and its API views.
+//! Network Management and Adaptation (NetMA): the actor around [`codeco_membership::network`], and its API
+//! views.
 
 mod actor;
 mod views;
 
-pub use actor::{NetworkEye, NetworkWord, netma_child};
+pub use actor::{NetworkMonitor, NetworkUpdate, netma_child};
 pub(crate) use views::name_of;
-pub use views::{ESTIMATES_MAX, Place, estimates};
+pub use views::{ESTIMATES_MAX, MemberLocation, estimates};

@@ -8,13 +8,13 @@ use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 
-use crate::fabric::Commons;
+use crate::fabric::SharedState;
 
 /// Maximum number of estimated pairs in one response.
 pub const ESTIMATES_MAX: usize = 4_096;
 
 /// Returns the links of one member, whose display name is `from`.
-pub(super) fn link_views(commons: &Commons, core: &Netma, from: &str, now: BootTime) -> Vec<LinkView> {
+pub(super) fn link_views(commons: &SharedState, core: &Netma, from: &str, now: BootTime) -> Vec<LinkView> {
     let views = core.links().map(|(member, link)| {
         let connection = commons.link(member);
         let status = status(link.state(), connection.is_some());
@@ -27,7 +27,7 @@ pub(super) fn link_views(commons: &Commons, core: &Netma, from: &str, now: BootT
 
 /// Returns the display name of a member: `CLUSTER/NODE`, a hub's name, or the identity if it has not
 /// published a name yet.
-pub(crate) fn name_of(commons: &Commons, member: MemberId) -> String {
+pub(crate) fn name_of(commons: &SharedState, member: MemberId) -> String {
     let view = commons.view(member);
     let identity = view
         .as_ref()
@@ -64,7 +64,7 @@ fn link_view(from: &str, to: String, status: LinkStatus, link: &Link, now: BootT
         source: LinkSource::Measured,
         via: None,
         rtt_us: micros(link.round_trip()),
-        rtt_min_us: micros(link.least()),
+        rtt_min_us: micros(link.min_round_trip()),
         jitter_us: micros(link.jitter()),
         loss: link.loss(),
         error: None,
@@ -75,7 +75,7 @@ fn link_view(from: &str, to: String, status: LinkStatus, link: &Link, now: BootT
 
 /// A member and its network coordinate, as input for estimates.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Place {
+pub struct MemberLocation {
     /// The member's display name.
     pub name: String,
     /// Its network coordinate, if it has published one.
@@ -89,7 +89,7 @@ pub struct Place {
 /// Returns an estimated link for each unmeasured pair of `places` that includes a wanted member, and the
 /// number of pairs left out because of [`ESTIMATES_MAX`].
 #[must_use]
-pub fn estimates(places: &[Place], measured: &[LinkView]) -> (Vec<LinkView>, usize) {
+pub fn estimates(places: &[MemberLocation], measured: &[LinkView]) -> (Vec<LinkView>, usize) {
     let known: BTreeSet<(&str, &str)> =
         measured.iter().flat_map(|link| [(&*link.from, &*link.to), (&*link.to, &*link.from)]).collect();
     let (mut rows, mut left_out) = (Vec::new(), 0);
@@ -109,7 +109,7 @@ pub fn estimates(places: &[Place], measured: &[LinkView]) -> (Vec<LinkView>, usi
     (rows, left_out)
 }
 
-fn estimate(from: &Place, to: &Place) -> LinkView {
+fn estimate(from: &MemberLocation, to: &MemberLocation) -> LinkView {
     let estimate = from.point.zip(to.point).and_then(|(from, to)| from.estimate(&to));
     LinkView {
         from: from.name.clone(),
@@ -131,9 +131,9 @@ fn estimate(from: &Place, to: &Place) -> LinkView {
 mod tests {
     use super::*;
 
-    fn place(name: &str, wanted: bool) -> Place {
+    fn place(name: &str, wanted: bool) -> MemberLocation {
         let point = Coordinate { position: [0; 3], height: 2_000, error_permille: 100 };
-        Place { name: name.into(), point: Some(point), age_ms: 7, wanted }
+        MemberLocation { name: name.into(), point: Some(point), age_ms: 7, wanted }
     }
 
     #[test]
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn estimates_of_a_large_fleet_are_bounded_and_say_so() {
-        let places: Vec<Place> = (0..200).map(|at| place(&format!("n{at}"), true)).collect();
+        let places: Vec<MemberLocation> = (0..200).map(|at| place(&format!("n{at}"), true)).collect();
         let (rows, left_out) = estimates(&places, &[]);
         assert_eq!((rows.len(), rows.len() + left_out), (ESTIMATES_MAX, 200 * 199 / 2));
     }

@@ -4,8 +4,8 @@
 
 use codeco_protocol::gossip::{HORIZON, WINDOW};
 
+use super::input::ForecastInput;
 use super::loss::{Forecast, quantile};
-use super::outlook::Outlook;
 
 /// Names, in the order of [`baselines`].
 pub const BASELINES: [&str; 4] = ["last", "mean", "ewma", "seasonal"];
@@ -14,7 +14,7 @@ pub const BASELINES: [&str; 4] = ["last", "mean", "ewma", "seasonal"];
 ///
 /// The P95 for step h is the P50 plus the 95 % quantile of the window's changes over h steps.
 #[must_use]
-pub fn baselines(outlook: &Outlook) -> [Option<Forecast>; 4] {
+pub fn baselines(outlook: &ForecastInput) -> [Option<Forecast>; 4] {
     let spread: [f32; HORIZON] = std::array::from_fn(|h| {
         let steps = h + 1;
         let changes: Vec<f32> =

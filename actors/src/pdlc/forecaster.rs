@@ -11,15 +11,15 @@
 use codeco_protocol::gossip::{HORIZON, LearningError, ModelFact, Weights};
 use codeco_protocol::wire;
 
+use super::input::{ForecastInput, INPUTS};
 use super::loss::Forecast;
-use super::outlook::{INPUTS, Outlook};
 
 /// Hidden units.
 pub const HIDDEN: usize = 16;
 /// Number of outputs: for each step, the P50 and the raw offset of the P95.
 pub const OUTPUTS: usize = 2 * HORIZON;
-/// Lengths of the parts of [`Forecaster::values`], in order: linear weights (inputs × outputs), biases, hidden weights
-/// (inputs × hidden), hidden biases, output weights (hidden × outputs), calibration.
+/// Lengths of the parts of [`Forecaster::values`], in order: linear weights (inputs × outputs), biases,
+/// hidden weights (inputs × hidden), hidden biases, output weights (hidden × outputs), calibration.
 pub const PARTS: [usize; 6] = [INPUTS * OUTPUTS, OUTPUTS, INPUTS * HIDDEN, HIDDEN, HIDDEN * OUTPUTS, HORIZON];
 /// Sum of [`PARTS`].
 pub const WEIGHTS: usize = PARTS[0] + PARTS[1] + PARTS[2] + PARTS[3] + PARTS[4] + PARTS[5];
@@ -34,7 +34,7 @@ pub struct Forecaster {
 
 // Most arguments are numbers and literals.
 #[allow(clippy::needless_pass_by_value)]
-fn wrong(field: &'static str, found: impl ToString, expected: impl ToString) -> LearningError {
+fn invalid_field(field: &'static str, found: impl ToString, expected: impl ToString) -> LearningError {
     LearningError { field, found: found.to_string(), expected: expected.to_string() }
 }
 
@@ -45,12 +45,12 @@ impl Forecaster {
     /// [`LearningError`] if the number of weights is wrong, or a weight is not finite or too large.
     pub fn new(values: Vec<f32>) -> Result<Self, LearningError> {
         if values.len() != WEIGHTS {
-            return Err(wrong("weights", values.len(), WEIGHTS));
+            return Err(invalid_field("weights", values.len(), WEIGHTS));
         }
         let sound = |value: f32| value.is_finite() && value.abs() <= WEIGHT_MAX;
         match values.iter().find(|value| !sound(**value)) {
             Some(value) => {
-                Err(wrong("weight", value, format!("a number from -{WEIGHT_MAX} to {WEIGHT_MAX}")))
+                Err(invalid_field("weight", value, format!("a number from -{WEIGHT_MAX} to {WEIGHT_MAX}")))
             }
             None => Ok(Self { values }),
         }
@@ -64,13 +64,13 @@ impl Forecaster {
         fact.check()?;
         let found = crc32fast::hash(&fact.artefact);
         if found != fact.checksum {
-            return Err(wrong("checksum", format!("{found:08x}"), format!("{:08x}", fact.checksum)));
+            return Err(invalid_field("checksum", format!("{found:08x}"), format!("{:08x}", fact.checksum)));
         }
         let weights: Weights =
-            wire::decode(&fact.artefact).map_err(|e| wrong("artefact", e, "encoded weights"))?;
+            wire::decode(&fact.artefact).map_err(|e| invalid_field("artefact", e, "encoded weights"))?;
         let shape = (weights.inputs, weights.hidden, weights.horizon);
         if shape != shape_of() {
-            return Err(wrong("shape", format!("{shape:?}"), format!("{:?}", shape_of())));
+            return Err(invalid_field("shape", format!("{shape:?}"), format!("{:?}", shape_of())));
         }
         Self::new(weights.values)
     }
@@ -82,7 +82,7 @@ impl Forecaster {
     pub fn encode(&self) -> Result<(Vec<u8>, u32), LearningError> {
         let (inputs, hidden, horizon) = shape_of();
         let weights = Weights { inputs, hidden, horizon, values: self.values.clone() };
-        let artefact = wire::encode(&weights).map_err(|e| wrong("weights", e, "an artefact"))?;
+        let artefact = wire::encode(&weights).map_err(|e| invalid_field("weights", e, "an artefact"))?;
         let checksum = crc32fast::hash(&artefact);
         Ok((artefact, checksum))
     }
@@ -95,7 +95,7 @@ impl Forecaster {
 
     /// Returns a non-negative forecast, in shares of capacity, or `None` if the input has a non-finite value.
     #[must_use]
-    pub fn forecast(&self, outlook: &Outlook) -> Option<Forecast> {
+    pub fn forecast(&self, outlook: &ForecastInput) -> Option<Forecast> {
         let inputs = outlook.inputs();
         let (level, scale) = (outlook.ewma(), outlook.scale());
         let mut rest = self.values.as_slice();
@@ -160,12 +160,12 @@ mod tests {
             nodes: 0,
             step_ms: 1,
             losses: vec![],
-            doing: String::new(),
+            activity: String::new(),
         }
     }
 
-    fn outlook(window: [f32; WINDOW]) -> Outlook {
-        Outlook { window, season: None, mean: 0.5, median: 0.5 }
+    fn outlook(window: [f32; WINDOW]) -> ForecastInput {
+        ForecastInput { window, season: None, mean: 0.5, median: 0.5 }
     }
 
     #[test]

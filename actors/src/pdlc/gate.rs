@@ -40,7 +40,7 @@ pub struct Round {
 
 /// Mean losses and coverage over several rounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Balance {
+pub struct LossSummary {
     /// Mean loss of the model, in shares.
     pub model: f64,
     /// Mean loss of each baseline; `None` unless it is known in all rounds.
@@ -49,7 +49,7 @@ pub struct Balance {
     pub coverage: f64,
 }
 
-impl Balance {
+impl LossSummary {
     /// The best baseline and its loss.
     #[must_use]
     pub fn best(&self) -> Option<(&'static str, f64)> {
@@ -60,22 +60,22 @@ impl Balance {
 
 /// The recent rounds of one model.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Record {
+pub struct TrackRecord {
     rounds: VecDeque<Round>,
 }
 
 /// The result of evaluating a model's track record, with the reason.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Verdict {
+pub enum GateDecision {
     /// The model may be used.
     Wins(String),
     /// The evidence is inconclusive.
-    Open(String),
+    Inconclusive(String),
     /// The model must not be used.
     Loses(String),
 }
 
-impl Record {
+impl TrackRecord {
     /// Adds a completed round.
     pub fn push(&mut self, round: Round) {
         self.rounds.push_back(round);
@@ -103,7 +103,7 @@ impl Record {
 
     /// Summarises the last `count` rounds; `None` if there are none.
     #[must_use]
-    pub fn balance(&self, count: usize) -> Option<Balance> {
+    pub fn summary(&self, count: usize) -> Option<LossSummary> {
         let rounds = || self.rounds.iter().rev().take(count);
         let forecasts: u32 = rounds().map(|round| round.forecasts).sum();
         if forecasts == 0 {
@@ -113,7 +113,7 @@ impl Record {
         let sum = |at: usize| rounds().map(|round| round.baselines[at]).sum::<Option<f64>>();
         let values: u32 = rounds().map(|round| round.values).sum();
         let covered: u32 = rounds().map(|round| round.covered).sum();
-        Some(Balance {
+        Some(LossSummary {
             model: rounds().map(|round| round.model).sum::<f64>() / forecasts,
             baselines: std::array::from_fn(|at| sum(at).map(|sum| sum / forecasts)),
             coverage: f64::from(covered) / f64::from(values.max(1)),
@@ -123,28 +123,28 @@ impl Record {
     /// Evaluates the model. `active` is true if it is in use now: promotion has a higher bar than staying
     /// active.
     #[must_use]
-    pub fn verdict(&self, active: bool) -> Verdict {
+    pub fn evaluate(&self, active: bool) -> GateDecision {
         let rounds = self.len();
         let judged = if active { RECENT } else { ROUNDS_MIN };
-        let (Some(all), Some(recent)) = (self.balance(ROUNDS_MAX), self.balance(judged)) else {
-            return Verdict::Open("no forecast has come due yet".into());
+        let (Some(all), Some(recent)) = (self.summary(ROUNDS_MAX), self.summary(judged)) else {
+            return GateDecision::Inconclusive("no forecast has come due yet".into());
         };
         if !recent.model.is_finite() || !all.model.is_finite() {
-            return Verdict::Loses("its loss is no number".into());
+            return GateDecision::Loses("its loss is no number".into());
         }
         if rounds < judged {
-            return Verdict::Open(format!("{rounds} of {judged} rounds have come due"));
+            return GateDecision::Inconclusive(format!("{rounds} of {judged} rounds have come due"));
         }
         let percent = |share: f64| share * 100.0;
         if recent.coverage < if active { COVERAGE_KEEP } else { COVERAGE_PROMOTE } {
-            return Verdict::Loses(format!(
+            return GateDecision::Loses(format!(
                 "only {:.0} % of recent loads were at or below their forecast P95: they have drifted away from what \
                  the model knows",
                 percent(recent.coverage)
             ));
         }
         let (Some((name, best)), Some((_, best_ever))) = (recent.best(), all.best()) else {
-            return Verdict::Open("no baseline is known in all rounds".into());
+            return GateDecision::Inconclusive("no baseline is known in all rounds".into());
         };
         let ratio = if best > 0.0 { recent.model / best } else { f64::INFINITY };
         let told = format!(
@@ -153,10 +153,10 @@ impl Record {
         );
         if active {
             // One short losing stretch is enough: waiting longer would cause bad placements.
-            return if recent.model > best { Verdict::Loses(told) } else { Verdict::Wins(told) };
+            return if recent.model > best { GateDecision::Loses(told) } else { GateDecision::Wins(told) };
         }
         let wins = ratio <= PROMOTE_RATIO && all.model <= PROMOTE_RATIO * best_ever;
-        if wins { Verdict::Wins(told) } else { Verdict::Open(told) }
+        if wins { GateDecision::Wins(told) } else { GateDecision::Inconclusive(told) }
     }
 }
 
@@ -176,8 +176,8 @@ mod tests {
         }
     }
 
-    fn record(rounds: &[Round]) -> Record {
-        let mut record = Record::default();
+    fn record(rounds: &[Round]) -> TrackRecord {
+        let mut record = TrackRecord::default();
         rounds.iter().for_each(|round| record.push(*round));
         record
     }
@@ -185,30 +185,36 @@ mod tests {
     #[test]
     fn model_wins_only_after_enough_rounds_and_by_a_margin() {
         let few = record(&[round(0.1, 1.0); ROUNDS_MIN - 1]);
-        assert!(matches!(few.verdict(false), Verdict::Open(why) if why.contains("11 of 12")));
-        assert!(matches!(record(&[round(0.1, 1.0); ROUNDS_MIN]).verdict(false), Verdict::Wins(_)));
-        assert!(matches!(record(&[round(0.97, 1.0); ROUNDS_MIN]).verdict(false), Verdict::Open(_)));
-        assert!(matches!(record(&[round(1.5, 1.0); ROUNDS_MIN]).verdict(false), Verdict::Open(_)));
+        assert!(matches!(few.evaluate(false), GateDecision::Inconclusive(why) if why.contains("11 of 12")));
+        assert!(matches!(record(&[round(0.1, 1.0); ROUNDS_MIN]).evaluate(false), GateDecision::Wins(_)));
+        assert!(matches!(
+            record(&[round(0.97, 1.0); ROUNDS_MIN]).evaluate(false),
+            GateDecision::Inconclusive(_)
+        ));
+        assert!(matches!(
+            record(&[round(1.5, 1.0); ROUNDS_MIN]).evaluate(false),
+            GateDecision::Inconclusive(_)
+        ));
     }
 
     #[test]
     fn active_model_loses_on_a_short_stretch_on_lost_coverage_and_on_what_is_no_number() {
         let mut kept = record(&[round(0.1, 1.0); ROUNDS_MAX]);
-        assert!(matches!(kept.verdict(true), Verdict::Wins(_)));
+        assert!(matches!(kept.evaluate(true), GateDecision::Wins(_)));
         (0..RECENT).for_each(|_| kept.push(round(1.1, 1.0)));
-        assert!(matches!(kept.verdict(true), Verdict::Loses(why) if why.contains("last")));
+        assert!(matches!(kept.evaluate(true), GateDecision::Loses(why) if why.contains("last")));
         let drifted = record(&[Round { covered: 60, ..round(0.1, 1.0) }; ROUNDS_MIN]);
-        assert!(matches!(drifted.verdict(true), Verdict::Loses(why) if why.contains("60 %")));
-        assert!(matches!(record(&[round(f64::NAN, 1.0); 1]).verdict(true), Verdict::Loses(_)));
+        assert!(matches!(drifted.evaluate(true), GateDecision::Loses(why) if why.contains("60 %")));
+        assert!(matches!(record(&[round(f64::NAN, 1.0); 1]).evaluate(true), GateDecision::Loses(_)));
     }
 
     #[test]
     fn baseline_unknown_in_one_round_is_not_taken_for_the_best() {
         let seasonal = Round { baselines: [Some(1.0), None, None, Some(0.01)], ..round(0.5, 1.0) };
         let mut record = record(&[seasonal; ROUNDS_MIN]);
-        assert!(matches!(record.verdict(false), Verdict::Open(_)), "0.01 beats it");
+        assert!(matches!(record.evaluate(false), GateDecision::Inconclusive(_)), "0.01 beats it");
         record.push(Round { baselines: [Some(1.0), None, None, None], ..seasonal });
-        assert!(matches!(record.verdict(false), Verdict::Wins(why) if why.contains("last")));
+        assert!(matches!(record.evaluate(false), GateDecision::Wins(why) if why.contains("last")));
     }
 
     proptest! {
@@ -216,11 +222,11 @@ mod tests {
         fn model_that_is_never_better_than_a_baseline_is_never_promoted(
             rounds in proptest::collection::vec((0.001_f64..1.0, 1.0_f64..3.0), 0..200),
         ) {
-            let mut record = Record::default();
+            let mut record = TrackRecord::default();
             for (baseline, factor) in rounds {
                 record.push(round(baseline * factor, baseline));
                 prop_assert!(record.len() <= ROUNDS_MAX);
-                prop_assert!(!matches!(record.verdict(false), Verdict::Wins(_)));
+                prop_assert!(!matches!(record.evaluate(false), GateDecision::Wins(_)));
             }
         }
     }

@@ -27,7 +27,7 @@ const HOLES_MAX: usize = WINDOW / 4;
 
 /// A load measurement, in thousandths of the node's capacity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Measured {
+pub struct LoadSample {
     /// CPU used.
     pub cpu: u16,
     /// Memory used.
@@ -38,7 +38,7 @@ pub struct Measured {
     pub promised_memory: u16,
 }
 
-impl Measured {
+impl LoadSample {
     fn shares(self) -> [u16; 4] {
         [self.cpu, self.memory, self.promised_cpu, self.promised_memory]
     }
@@ -58,14 +58,14 @@ pub fn thousandths(share: f64) -> Option<u16> {
 
 /// A pending write of one slot to disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Write {
+pub struct SlotWrite {
     /// Byte offset from the start of the rings.
     pub offset: u64,
     /// The encoded slot.
     pub bytes: [u8; SLOT_LEN],
 }
 
-type Slot = Option<(u64, Measured)>;
+type Slot = Option<(u64, LoadSample)>;
 
 /// The load history of one node.
 #[derive(Debug, Clone, PartialEq)]
@@ -95,7 +95,7 @@ impl History {
                 Some(at) => (&mut history.steps, at),
             };
             let Some((number, measured)) = read_slot(bytes) else { continue };
-            if place(number, ring.len()) == at {
+            if slot_index(number, ring.len()) == at {
                 ring[at] = Some((number, measured));
             }
         }
@@ -115,7 +115,7 @@ impl History {
 
     /// Adds a measurement and returns the slots to write. If the clock went back, slots are simply
     /// overwritten.
-    pub fn add(&mut self, now: WallTime, measured: Measured) -> Vec<Write> {
+    pub fn add(&mut self, now: WallTime, measured: LoadSample) -> Vec<SlotWrite> {
         let number = now.0 / self.fine_ms();
         let mut writes = Vec::new();
         if let Some((open, sums, count)) = self.open.filter(|(open, ..)| *open != number) {
@@ -130,14 +130,14 @@ impl History {
         writes
     }
 
-    fn close(&mut self, number: u64, sums: [u64; 4], count: u64) -> Vec<Write> {
+    fn close(&mut self, number: u64, sums: [u64; 4], count: u64) -> Vec<SlotWrite> {
         let mean = mean(sums, count);
-        self.fine[place(number, FINE_SLOTS)] = Some((number, mean));
+        self.fine[slot_index(number, FINE_SLOTS)] = Some((number, mean));
         let step = number / FINE_PER_STEP;
         let first = step * FINE_PER_STEP;
         let (mut sums, mut count) = ([0; 4], 0);
         for at in first..first + FINE_PER_STEP {
-            if let Some((found, measured)) = self.fine[place(at, FINE_SLOTS)]
+            if let Some((found, measured)) = self.fine[slot_index(at, FINE_SLOTS)]
                 && found == at
             {
                 for (sum, share) in sums.iter_mut().zip(measured.shares()) {
@@ -147,17 +147,17 @@ impl History {
             }
         }
         let folded = self::mean(sums, count);
-        self.steps[place(step, STEP_SLOTS)] = Some((step, folded));
+        self.steps[slot_index(step, STEP_SLOTS)] = Some((step, folded));
         vec![
-            Write { offset: offset(0, number, FINE_SLOTS), bytes: slot(number, mean) },
-            Write { offset: offset(FINE_SLOTS, step, STEP_SLOTS), bytes: slot(step, folded) },
+            SlotWrite { offset: offset(0, number, FINE_SLOTS), bytes: slot(number, mean) },
+            SlotWrite { offset: offset(FINE_SLOTS, step, STEP_SLOTS), bytes: slot(step, folded) },
         ]
     }
 
     /// The mean of one step.
     #[must_use]
-    pub fn step(&self, number: u64) -> Option<Measured> {
-        self.steps[place(number, STEP_SLOTS)]
+    pub fn step(&self, number: u64) -> Option<LoadSample> {
+        self.steps[slot_index(number, STEP_SLOTS)]
             .filter(|(found, _)| *found == number)
             .map(|(_, measured)| measured)
     }
@@ -168,7 +168,7 @@ impl History {
     pub fn summary(&self, now: WallTime) -> Option<LoadFact> {
         let newest = self.step_of(now).checked_sub(1)?;
         self.step(newest)?;
-        let series = |read: fn(Measured) -> u16| self.series(newest, read);
+        let series = |read: fn(LoadSample) -> u16| self.series(newest, read);
         Some(LoadFact {
             step_ms: u32::try_from(self.step_ms).ok()?,
             newest,
@@ -177,7 +177,7 @@ impl History {
         })
     }
 
-    fn series(&self, newest: u64, read: fn(Measured) -> u16) -> Option<LoadSeries> {
+    fn series(&self, newest: u64, read: fn(LoadSample) -> u16) -> Option<LoadSeries> {
         let first = newest.checked_sub(WINDOW as u64 - 1)?;
         let mut window = Vec::with_capacity(WINDOW);
         let mut holes = 0;
@@ -209,19 +209,19 @@ impl History {
     }
 }
 
-fn mean(sums: [u64; 4], count: u64) -> Measured {
-    Measured::of(sums.map(|sum| u16::try_from(sum / count.max(1)).unwrap_or(WHOLE)))
+fn mean(sums: [u64; 4], count: u64) -> LoadSample {
+    LoadSample::of(sums.map(|sum| u16::try_from(sum / count.max(1)).unwrap_or(WHOLE)))
 }
 
-fn place(number: u64, slots: usize) -> usize {
+fn slot_index(number: u64, slots: usize) -> usize {
     usize::try_from(number % slots as u64).unwrap_or(0)
 }
 
 fn offset(first: usize, number: u64, slots: usize) -> u64 {
-    ((first + place(number, slots)) * SLOT_LEN) as u64
+    ((first + slot_index(number, slots)) * SLOT_LEN) as u64
 }
 
-fn slot(number: u64, measured: Measured) -> [u8; SLOT_LEN] {
+fn slot(number: u64, measured: LoadSample) -> [u8; SLOT_LEN] {
     let mut bytes = [0; SLOT_LEN];
     bytes[..8].copy_from_slice(&number.to_le_bytes());
     for (place, share) in bytes[8..16].chunks_exact_mut(2).zip(measured.shares()) {
@@ -232,7 +232,7 @@ fn slot(number: u64, measured: Measured) -> [u8; SLOT_LEN] {
     bytes
 }
 
-fn read_slot(bytes: &[u8]) -> Option<(u64, Measured)> {
+fn read_slot(bytes: &[u8]) -> Option<(u64, LoadSample)> {
     let bytes: &[u8; SLOT_LEN] = bytes.try_into().ok()?;
     let checksum = crc32fast::hash(&bytes[..16]);
     if bytes[16..] != checksum.to_le_bytes() {
@@ -240,7 +240,7 @@ fn read_slot(bytes: &[u8]) -> Option<(u64, Measured)> {
     }
     let number = u64::from_le_bytes(bytes[..8].try_into().ok()?);
     let share = |at: usize| u16::from_le_bytes([bytes[8 + 2 * at], bytes[9 + 2 * at]]);
-    Some((number, Measured::of(std::array::from_fn(share))))
+    Some((number, LoadSample::of(std::array::from_fn(share))))
 }
 
 #[cfg(test)]
@@ -251,8 +251,8 @@ mod tests {
 
     const STEP: u32 = 600;
 
-    fn measured(cpu: u16) -> Measured {
-        Measured { cpu, memory: 500, promised_cpu: 100, promised_memory: 100 }
+    fn measured(cpu: u16) -> LoadSample {
+        LoadSample { cpu, memory: 500, promised_cpu: 100, promised_memory: 100 }
     }
 
     /// Adds one measurement to each fine bucket of `steps`.

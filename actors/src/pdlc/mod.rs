@@ -3,18 +3,18 @@
 //!
 //! Forecasts are only advice. A node keeps its raw measurements private ([`history`]) and publishes a clamped
 //! summary. A hub trains a model on these summaries. Leads forecast with the model ([`forecaster`]) and
-//! compare it with the best of several simple baselines ([`judge`], [`gate`]). The forecast is part of the
-//! placement score only while the model wins.
+//! compare it with the best of several simple baselines ([`evaluator`], [`gate`]). The forecast is part of
+//! the placement score only while the model wins.
 //!
 //! [`sampler`] and [`store`] are the shell. The rest is pure: no clock, no files, no tensor library.
 
 pub mod baseline;
+pub mod evaluator;
 pub mod forecaster;
 pub mod gate;
 pub mod history;
-pub mod judge;
+pub mod input;
 pub mod loss;
-pub mod outlook;
 pub mod sampler;
 pub mod store;
 pub mod views;

@@ -72,7 +72,7 @@ fn replayed(path: &Path, step: u64) -> Option<(f64, f64)> {
 
 /// Describes the first problem in a replay file, for a warning.
 #[must_use]
-pub fn replay_trouble(path: &Path) -> Option<String> {
+pub fn replay_problem(path: &Path) -> Option<String> {
     let steps = match steps(path) {
         Ok(steps) if steps.is_empty() => return Some("it has no step".to_owned()),
         Ok(steps) => steps,
@@ -147,10 +147,10 @@ mod tests {
             ["0.25,0.5", "0.25, 0.5", "\u{feff}cpu;memory\r\n0,25;0,5\r\n;\r\n", "0,25 0,5", "25 % 50 %"]
         {
             std::fs::write(&path, table).unwrap();
-            assert_eq!((replayed(&path, 0), replay_trouble(&path)), (Some((0.25, 0.5)), None), "{table}");
+            assert_eq!((replayed(&path, 0), replay_problem(&path)), (Some((0.25, 0.5)), None), "{table}");
         }
         std::fs::write(&path, "0.1 0.1\n25 50\n").unwrap();
-        assert!(replay_trouble(&path).unwrap().starts_with("step 2 is not two shares"));
+        assert!(replay_problem(&path).unwrap().starts_with("step 2 is not two shares"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use codeco_protocol::gossip::ModelFact;
 use codeco_protocol::wire::{self, WireMessage as _};
 
 use super::forecaster::Forecaster;
-use super::history::{History, RINGS_LEN, Write};
+use super::history::{History, RINGS_LEN, SlotWrite};
 
 const MAGIC: &[u8; 8] = b"cdcoLD01";
 /// Size of the header: the magic and the step length.
@@ -48,7 +48,7 @@ impl HistoryFile {
     ///
     /// # Errors
     /// Any I/O error; the history in memory is unaffected.
-    pub fn write(&self, writes: &[Write]) -> std::io::Result<()> {
+    pub fn write(&self, writes: &[SlotWrite]) -> std::io::Result<()> {
         writes
             .iter()
             .try_for_each(|write| self.file.write_all_at(&write.bytes, HEADER_LEN as u64 + write.offset))
@@ -59,7 +59,7 @@ impl HistoryFile {
 ///
 /// # Errors
 /// A description of the failure; the previously saved model is left intact.
-pub fn keep_model(path: &Path, fact: &ModelFact) -> Result<(), String> {
+pub fn save_model(path: &Path, fact: &ModelFact) -> Result<(), String> {
     let bytes = wire::encode(fact).map_err(|e| e.to_string())?;
     let draft = path.with_extension("new");
     let written = File::create(&draft).and_then(|mut file| file.write_all(&bytes));
@@ -70,7 +70,7 @@ pub fn keep_model(path: &Path, fact: &ModelFact) -> Result<(), String> {
 ///
 /// # Errors
 /// A description of the problem if the file exists but holds no valid model.
-pub fn kept_model(path: &Path) -> Result<Option<ModelFact>, String> {
+pub fn load_model(path: &Path) -> Result<Option<ModelFact>, String> {
     let Ok(file) = File::open(path) else { return Ok(None) };
     let refused = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
     let mut bytes = Vec::new();
@@ -87,7 +87,7 @@ mod tests {
 
     use super::*;
     use crate::pdlc::forecaster::WEIGHTS;
-    use crate::pdlc::history::Measured;
+    use crate::pdlc::history::LoadSample;
 
     #[test]
     fn history_file_is_of_one_size_survives_reopening_and_begins_anew_for_another_step() {
@@ -95,7 +95,7 @@ mod tests {
         let path = folder.path().join("history");
         let (file, mut history) = HistoryFile::open(&path, 600).unwrap();
         for at in 0..3_000_u64 {
-            let writes = history.add(WallTime(at * 10), Measured { cpu: 700, ..Measured::default() });
+            let writes = history.add(WallTime(at * 10), LoadSample { cpu: 700, ..LoadSample::default() });
             file.write(&writes).unwrap();
         }
         // Nothing is closed or synced, as after kill -9.
@@ -110,7 +110,7 @@ mod tests {
     fn model_kept_is_read_back_and_a_damaged_one_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model");
-        assert_eq!(kept_model(&path), Ok(None));
+        assert_eq!(load_model(&path), Ok(None));
         let (artefact, checksum) = Forecaster::new(vec![0.5; WEIGHTS]).unwrap().encode().unwrap();
         let fact = ModelFact {
             version: 3,
@@ -121,13 +121,13 @@ mod tests {
             nodes: 2,
             step_ms: 600,
             losses: vec![("model".into(), 5)],
-            doing: "waits".into(),
+            activity: "waits".into(),
         };
-        keep_model(&path, &fact).unwrap();
-        assert_eq!(kept_model(&path), Ok(Some(fact)));
+        save_model(&path, &fact).unwrap();
+        assert_eq!(load_model(&path), Ok(Some(fact)));
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[4_000] ^= 1;
         std::fs::write(&path, bytes).unwrap();
-        assert!(kept_model(&path).unwrap_err().contains("checksum"));
+        assert!(load_model(&path).unwrap_err().contains("checksum"));
     }
 }

@@ -4,14 +4,14 @@ use codeco_protocol::api::{LossView, ModelState, ModelView};
 use codeco_protocol::gossip::{Fact, FactKey, GateFact, GateState, LossPpm, ModelFact, WHOLE};
 use codeco_protocol::units::BootTime;
 
-use crate::fabric::Commons;
+use crate::fabric::SharedState;
 
 /// Name of the model.
 const MODEL: &str = "load-forecast";
 
 /// Returns the gates sorted by cluster, then the learners sorted by name. `name` is this member's name.
 #[must_use]
-pub fn model_views(commons: &Commons, name: &str, now: BootTime) -> Vec<ModelView> {
+pub fn model_views(commons: &SharedState, name: &str, now: BootTime) -> Vec<ModelView> {
     let (mut gates, mut learners) = (Vec::new(), Vec::new());
     for fact in [FactKey::Gate, FactKey::Learner].iter().filter_map(|key| commons.own_fact(key)) {
         match fact {
@@ -89,7 +89,7 @@ fn learner_view(model: &ModelFact, name: &str, age_ms: u64) -> ModelView {
         trial: None,
         state: ModelState::Learner,
         since: model.at,
-        reason: model.doing.clone(),
+        reason: model.activity.clone(),
         rounds: None,
         coverage: None,
         windows: published.then_some(model.windows),

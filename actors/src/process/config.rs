@@ -1,7 +1,7 @@
 //! Configuration: one struct defines the file format, flags, environment variables and documentation.
 //!
-//! Options are a clap `Args` struct of optional fields that also derives `Deserialize`. Flags win over the environment
-//! (both read by clap), the environment over the file, the file over the defaults.
+//! Options are a clap `Args` struct of optional fields that also derives `Deserialize`. Flags win over the
+//! environment (both read by clap), the environment over the file, the file over the defaults.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -80,14 +80,14 @@ fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
         .build()
         .map_err(|e| format!("no threads to run on: {e}"))?;
     let with_stdin = options.exit_with_stdin;
-    let result = runtime.block_on(async { work(Box::pin(told_to_stop(with_stdin))).await });
+    let result = runtime.block_on(async { work(Box::pin(shutdown_signal(with_stdin))).await });
     // A blocked read of standard input must not keep the process alive.
     runtime.shutdown_timeout(std::time::Duration::from_millis(200));
     result
 }
 
 /// Resolves on SIGTERM, on SIGINT, or at the end of standard input if `with_stdin` is set.
-async fn told_to_stop(with_stdin: bool) {
+async fn shutdown_signal(with_stdin: bool) {
     let (Ok(mut terminate), Ok(mut interrupt)) =
         (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
     else {

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use codeco_protocol::api::{CheckUp, CheckView, LinkStatus, Verdict};
 use codeco_protocol::units::{Bytes, WallTime};
-use codeco_transport::{ReachError, reach};
+use codeco_transport::{ReachError, probe_udp};
 use futures::future::join_all;
 
 use super::Member;
 use crate::clock::wall_now;
 
 /// Timeout for a UDP reply. Together with the other checks it stays below the caller's timeout.
-const REACH: Duration = Duration::from_millis(900);
+const UDP_TIMEOUT: Duration = Duration::from_millis(900);
 /// Number of disk syncs to measure.
 const SYNCS: usize = 8;
 /// Time limit for measuring all [`SYNCS`].
@@ -44,7 +44,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     let mut checks = udp;
     checks.extend(own_port);
     checks.extend(links(member));
-    checks.extend(super::Reach::of(member).check());
+    checks.extend(super::RelayStatus::of(member).check());
     checks.push(certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.
     checks.extend(disk.unwrap_or_default());
@@ -69,14 +69,14 @@ async fn hub_by_udp(member: &Member, hub: SocketAddr) -> CheckView {
             );
         }
     }
-    fine_but(
-        udp(&format!("hub {hub}"), hub, REACH).await,
+    downgrade_to_warning(
+        udp(&format!("hub {hub}"), hub, UDP_TIMEOUT).await,
         "UDP gets there, but there is no connection: the log and `codeco get events` say whose certificate was refused",
     )
 }
 
 /// Turns a passed check into a warning: a working UDP path does not help if there is still no connection.
-fn fine_but(mut check: CheckView, next: &str) -> CheckView {
+fn downgrade_to_warning(mut check: CheckView, next: &str) -> CheckView {
     if check.verdict == Verdict::Ok {
         check.verdict = Verdict::Warning;
         check.next = Some(next.to_owned());
@@ -87,7 +87,7 @@ fn fine_but(mut check: CheckView, next: &str) -> CheckView {
 /// Checks that UDP packets reach `address` and that replies come back.
 pub async fn udp(check: &str, address: SocketAddr, within: Duration) -> CheckView {
     let did = format!("sent UDP datagrams of 1200 bytes to {address} that any QUIC server answers");
-    match reach(address, within).await {
+    match probe_udp(address, within).await {
         Ok(round_trip) => CheckView::new(check, Verdict::Ok, did, format!("answered after {round_trip:?}")),
         Err(error) => {
             let next = match error {
@@ -111,7 +111,7 @@ async fn own_port(member: &Member) -> Option<CheckView> {
         IpAddr::V6(ip) if ip.is_unspecified() => SocketAddr::from((Ipv6Addr::LOCALHOST, listens.port())),
         _ => listens,
     };
-    Some(udp(&format!("port {listens}/udp"), here, REACH).await)
+    Some(udp(&format!("port {listens}/udp"), here, UDP_TIMEOUT).await)
 }
 
 /// Checks NetMA's measurements for peers that do not answer, and for a small path MTU.

@@ -1,4 +1,5 @@
-//! Faults of a whole process or of its network, for drills and tests: only where the configuration enables them.
+//! Faults of a whole process or of its network, for drills and tests: only where the configuration enables
+//! them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,12 +12,12 @@ use codeco_protocol::ids::{Identity, MemberId};
 use codeco_transport::{Impairment, Peers};
 use rustix::process::{Signal, getpid, kill_process};
 
-use crate::fabric::Commons;
+use crate::fabric::SharedState;
 
 /// Maximum length of a pause, so that a member resumes even if the operator forgets it.
 pub const PAUSE_SECONDS_MAX: u32 = 600;
 /// Delay before a fault takes effect, so that the reply is still sent.
-const ANSWER_FIRST: Duration = Duration::from_millis(150);
+const FAULT_DELAY: Duration = Duration::from_millis(150);
 
 /// A fault of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -24,9 +25,9 @@ pub enum Fault {
     /// Drops or delays packets between this member and others.
     Network {
         /// The affected peers.
-        others: Others,
+        others: AffectedPeers,
         /// The loss, delay or cut to apply.
-        what: Impairment,
+        impairment: Impairment,
         /// Duration of the fault.
         seconds: u32,
     },
@@ -43,9 +44,9 @@ pub enum Fault {
 
 /// The peers that a network fault affects. Their addresses are resolved once, when the fault begins.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum Others {
+pub enum AffectedPeers {
     /// All peers.
-    Everybody,
+    All,
     /// All peers outside the member's own cluster.
     OtherClusters,
     /// The listed members.
@@ -56,19 +57,19 @@ pub enum Others {
 ///
 /// # Errors
 /// A message for the user if the fault is invalid. Nothing has happened then.
-pub(super) fn inject(commons: &Arc<Commons>, fault: Fault) -> Result<(), String> {
+pub(super) fn inject(commons: &Arc<SharedState>, fault: Fault) -> Result<(), String> {
     match fault {
         Fault::Heal => {
             let rules = commons.transport.heal();
             tracing::warn!(rules, "the network is treated well again");
             Ok(())
         }
-        Fault::Network { others, what, seconds } => {
+        Fault::Network { others, impairment: what, seconds } => {
             let (peers, life) = (peers(commons, &others)?, Duration::from_secs(seconds.into()));
             tracing::warn!(?peers, ?what, seconds, "a bad network was asked for");
             what.check(&peers, life).map_err(|e| e.to_string())?;
             let commons = Arc::clone(commons);
-            soon(move || match commons.transport.impair(peers, what, life) {
+            after_delay(move || match commons.transport.impair(peers, what, life) {
                 Ok(()) => tracing::warn!(seconds, "the bad network is in force"),
                 Err(error) => tracing::warn!(%error, "the fault was not taken"),
             });
@@ -79,19 +80,19 @@ pub(super) fn inject(commons: &Arc<Commons>, fault: Fault) -> Result<(), String>
         }
         Fault::Pause { seconds } => {
             wake_later(seconds).map_err(|e| format!("cannot arrange for the end of the pause: {e}"))?;
-            soon(|| signal(Signal::STOP));
+            after_delay(|| signal(Signal::STOP));
             Ok(())
         }
         Fault::Kill => {
-            soon(|| signal(Signal::KILL));
+            after_delay(|| signal(Signal::KILL));
             Ok(())
         }
     }
 }
 
-fn soon(fault: impl FnOnce() + Send + 'static) {
+fn after_delay(fault: impl FnOnce() + Send + 'static) {
     tokio::spawn(async move {
-        tokio::time::sleep(ANSWER_FIRST).await;
+        tokio::time::sleep(FAULT_DELAY).await;
         fault();
     });
 }
@@ -117,7 +118,7 @@ fn wake_later(seconds: u32) -> std::io::Result<()> {
 }
 
 /// Resolves the affected peers to addresses: those of their connections, and those that they publish.
-fn peers(commons: &Commons, others: &Others) -> Result<Peers, String> {
+fn peers(commons: &SharedState, others: &AffectedPeers) -> Result<Peers, String> {
     let own_cluster = commons.own.cluster();
     // Include each member's virtual address, so that relayed packets are affected too.
     let relayed = |identity: &Identity| commons.transport.relaying().address_of(identity.id);
@@ -138,10 +139,10 @@ fn peers(commons: &Commons, others: &Others) -> Result<Peers, String> {
         found.into_iter().collect()
     };
     match others {
-        Others::Everybody => Ok(Peers::All),
-        Others::OtherClusters if own_cluster.is_none() => Ok(Peers::All),
-        Others::OtherClusters => Ok(Peers::AllBut(addresses(&|id| id.cluster() == own_cluster))),
-        Others::Members(members) => {
+        AffectedPeers::All => Ok(Peers::All),
+        AffectedPeers::OtherClusters if own_cluster.is_none() => Ok(Peers::All),
+        AffectedPeers::OtherClusters => Ok(Peers::AllBut(addresses(&|id| id.cluster() == own_cluster))),
+        AffectedPeers::Members(members) => {
             let found = addresses(&|id| members.contains(&id.id));
             if found.is_empty() {
                 return Err("the addresses of these members are not known here".into());

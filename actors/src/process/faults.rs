@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::drill::{self, Fault};
-use crate::fabric::Commons;
+use crate::fabric::SharedState;
 use crate::supervision::ChildRef;
 
 /// Time to wait for an actor to restart before the next panic. Longer than the retry delay of an actor that
@@ -24,14 +24,14 @@ pub type Panic = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 #[derive(Clone)]
 pub struct Faults {
     enabled: bool,
-    commons: Arc<Commons>,
+    commons: Arc<SharedState>,
     actors: BTreeMap<String, Panic>,
 }
 
 impl Faults {
     /// Creates a fault injector without actors.
     #[must_use]
-    pub fn new(enabled: bool, commons: Arc<Commons>) -> Self {
+    pub fn new(enabled: bool, commons: Arc<SharedState>) -> Self {
         Self { enabled, commons, actors: BTreeMap::new() }
     }
 

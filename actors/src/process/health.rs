@@ -1,4 +1,5 @@
-//! `/healthz`, `/readyz` and `/metrics` over plain HTTP, for the kubelet and Prometheus. Read-only, no secrets.
+//! `/healthz`, `/readyz` and `/metrics` over plain HTTP, for the kubelet and Prometheus. Read-only, no
+//! secrets.
 
 use std::time::Duration;
 

@@ -13,11 +13,11 @@ use codeco_transport::identity::{SignedTrust, TrustStoreError};
 use codeco_transport::{PeerConnection, RefusalReason};
 
 use super::member::Member;
-use crate::evidence::Note;
+use crate::evidence::NewEvent;
 use crate::fabric::{InspectRequest, inspect};
 
 /// Maximum number of peers asked for a newer trust list per tick.
-const ASKED_AT_ONCE: usize = 2;
+const FETCH_PEERS_MAX: usize = 2;
 
 /// The certificate status that a member publishes along with its certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -32,13 +32,13 @@ pub struct IdentityState {
 
 /// Keeps the list of authorities and revocations up to date, persists it and enforces it.
 #[derive(Debug)]
-pub struct TrustKeeper {
+pub struct TrustUpdater {
     path: PathBuf,
     /// The version on disk, and the version whose revocations have been enforced.
     done: Mutex<(u64, u64)>,
 }
 
-impl TrustKeeper {
+impl TrustUpdater {
     /// Creates an updater for the list at `path`, from which `version` was loaded.
     #[must_use]
     pub fn new(path: &Path, version: u64) -> Self {
@@ -50,10 +50,10 @@ impl TrustKeeper {
     /// # Errors
     /// If the list could not be persisted. It is in effect all the same.
     pub async fn tick(&self, member: &Arc<Member>, state: IdentityState) -> Result<(), String> {
-        for peer in behind(member) {
+        for peer in peers_with_newer_list(member) {
             self.fetch(member, &peer).await;
         }
-        let kept = self.act(member).map_err(|e| e.to_string());
+        let kept = self.enforce(member).map_err(|e| e.to_string());
         publish(member, state);
         kept
     }
@@ -72,7 +72,7 @@ impl TrustKeeper {
             .and_then(|signed| member.commons.transport.trust().adopt(&signed).map_err(|e| e.to_string()));
         if let Err(error) = adopted {
             let who = peer.identity().to_string();
-            member.events.tell(Note {
+            member.events.record(NewEvent {
                 kind: EventType::Warning,
                 reason: "TrustRefused",
                 object_kind: "Member",
@@ -83,14 +83,14 @@ impl TrustKeeper {
     }
 
     /// Persists a new list, emits an event for it, and closes the connections of revoked peers.
-    fn act(&self, member: &Member) -> Result<(), TrustStoreError> {
+    fn enforce(&self, member: &Member) -> Result<(), TrustStoreError> {
         let trust = member.commons.transport.trust();
         let version = trust.version();
         let (saved, acted) = *self.done.lock().unwrap_or_else(PoisonError::into_inner);
         if acted != version {
             if version > 0 {
                 let list = trust.list();
-                member.events.tell(Note {
+                member.events.record(NewEvent {
                     kind: EventType::Normal,
                     reason: "TrustChanged",
                     object_kind: "Member",
@@ -124,7 +124,7 @@ impl TrustKeeper {
 
 /// Returns a few connected peers that claim to have a newer trust list. They are picked at random, so that
 /// one false claim cannot block fetching from the others.
-fn behind(member: &Member) -> Vec<Arc<PeerConnection>> {
+fn peers_with_newer_list(member: &Member) -> Vec<Arc<PeerConnection>> {
     let ours = member.commons.transport.trust().version();
     let links = member.commons.links();
     let mut newer: Vec<Arc<PeerConnection>> = member.commons.with_views(|views| {
@@ -133,7 +133,7 @@ fn behind(member: &Member) -> Vec<Arc<PeerConnection>> {
         newer.map(|(_, linked)| Arc::clone(&linked.connection)).collect()
     });
     fastrand::shuffle(&mut newer);
-    newer.truncate(ASKED_AT_ONCE);
+    newer.truncate(FETCH_PEERS_MAX);
     newer
 }
 

@@ -19,12 +19,12 @@ use tokio::sync::mpsc;
 
 use super::metrics::{Metric, MetricKind};
 use super::readiness::Readiness;
-use crate::evidence::{DecisionLog, EventLog, Note};
-use crate::fabric::Commons;
+use crate::evidence::{DecisionLog, EventLog, NewEvent};
+use crate::fabric::SharedState;
 use crate::mailbox::{ActorState, Introspection};
-use crate::netma::NetworkEye;
+use crate::netma::NetworkMonitor;
 use crate::supervision::{Event, EventKind};
-use crate::swm::post::Post;
+use crate::swm::router::ControlRouter;
 
 /// Maximum size of a control message; the largest is the report of a full node.
 const SESSION_MESSAGE_MAX: usize = 1 << 20;
@@ -77,19 +77,19 @@ pub struct Member {
     /// Its name.
     pub name: String,
     /// The state that its actors share.
-    pub commons: Arc<Commons>,
+    pub commons: Arc<SharedState>,
     /// The log of events.
     pub events: EventLog,
     /// The log of placement decisions.
     pub decisions: DecisionLog,
     /// Replicas that this member has seen running twice.
-    pub doubles: crate::acm::doubles::Doubles,
+    pub duplicates: crate::acm::duplicates::DuplicateReplicas,
     /// Its actors.
     pub actors: Introspection,
     /// The process's readiness conditions.
     pub readiness: Readiness,
     /// Its measurements of the network.
-    pub network: Arc<NetworkEye>,
+    pub network: Arc<NetworkMonitor>,
     /// Folder for all persistent state.
     pub state: PathBuf,
     /// Hubs it dials, if it dials any.
@@ -115,10 +115,10 @@ impl Member {
         clock: TrustClock,
         join: Option<Arc<dyn JoinHandler>>,
     ) -> BoxFuture<'_, Result<Arc<Self>, MemberError>> {
-        Box::pin(Self::take_place(config, credentials, clock, join))
+        Box::pin(Self::start_unboxed(config, credentials, clock, join))
     }
 
-    async fn take_place(
+    async fn start_unboxed(
         config: MemberConfig,
         credentials: &Credentials,
         clock: TrustClock,
@@ -138,24 +138,24 @@ impl Member {
         transport_config.life = config.began.0;
         let transport = Transport::bind(transport_config, credentials)?;
         let own = transport.identity();
-        let post = Post::new(own.clone());
+        let router = ControlRouter::new(own.clone());
         {
             let events = events.clone();
-            post.on_refusal(move |from, what| events.tell(message_refused(from, what)));
+            router.on_refusal(move |from, what| events.record(message_refused(from, what)));
         }
-        let handler = Arc::clone(&post);
+        let handler = Arc::clone(&router);
         let limits = codeco_session::Limits {
             message_bytes_max: SESSION_MESSAGE_MAX,
             backlog_bytes_max: 4 << 20,
             ..codeco_session::Limits::default()
         };
-        let (sessions, session_events) = Sessions::start(&own, limits, move |from, letter| {
+        let (sessions, session_events) = Sessions::start(&own, limits, move |from, batch| {
             let post = Arc::clone(&handler);
-            Box::pin(async move { post.receive(from, letter).await })
+            Box::pin(async move { post.receive(from, batch).await })
         })
         .await?;
-        post.set_sessions(sessions.clone());
-        let commons = Commons::new(transport, post, sessions, config.began.0);
+        router.set_sessions(sessions.clone());
+        let commons = SharedState::new(transport, router, sessions, config.began.0);
         let actors = Introspection::default();
         let readiness = Readiness::new(&config.conditions, actors.clone());
         let fact = MemberFact {
@@ -171,18 +171,18 @@ impl Member {
             term: Term::default(),
             pid: std::process::id(),
         };
-        tokio::spawn(note_refusals(refused, events.clone()));
-        tokio::spawn(note_sessions(session_events, events.clone()));
+        tokio::spawn(report_refusals(refused, events.clone()));
+        tokio::spawn(report_sessions(session_events, events.clone()));
         let member = Self {
             name: config.name,
-            network: NetworkEye::new(Arc::clone(&commons)),
+            network: NetworkMonitor::new(Arc::clone(&commons)),
             state: config.state,
             hubs: OnceLock::new(),
             dial_out_only: config.dial_out_only,
             commons,
             events,
             decisions,
-            doubles: Default::default(),
+            duplicates: Default::default(),
             actors,
             readiness,
             fact: Mutex::new(fact),
@@ -225,25 +225,25 @@ impl Member {
         };
         self.commons.publish_fact(&FactKey::Member, Fact::Member(Box::new(fact)));
         if waited_for {
-            self.commons.tell_soon();
+            self.commons.flush_facts_soon();
         }
     }
 
     /// Publishes the readiness of this member.
-    pub fn spread_readiness(&self) {
+    pub fn publish_readiness(&self) {
         let reasons = self.readiness.reasons();
         self.update(|fact| fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; ")));
     }
 
     /// Emits an event that a later process has this identity, and makes this process permanently unready.
-    pub fn note_superseded(&self, object_kind: &'static str, effect: &str) {
+    pub fn report_superseded(&self, object_kind: &'static str, effect: &str) {
         let message = format!(
             "a later process has its identity, as after a copy of its disk: {effect}. If this is the one to stay, stop the \
              other and restart this one"
         );
         self.readiness.unmet("identity", &message);
         let (kind, reason, object) = (EventType::Warning, "Superseded", self.name.clone());
-        self.events.tell(Note { kind, reason, object_kind, object, message });
+        self.events.record(NewEvent { kind, reason, object_kind, object, message });
     }
 
     /// Returns this member's own `MemberFact`.
@@ -308,17 +308,17 @@ impl Member {
             .drops()
             .map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64))
             .collect();
-        let post = &self.commons.post.counters;
+        let post = &self.commons.router.counters;
         let load = |counter: &std::sync::atomic::AtomicU64| {
             counter.load(std::sync::atomic::Ordering::Relaxed) as f64
         };
-        let letters = vec![
+        let batches = vec![
             (vec![("result", "delivered".to_owned())], load(&post.delivered)),
             (vec![("result", "lost".to_owned())], load(&post.lost)),
             (vec![("result", "refused".to_owned())], load(&post.refused)),
         ];
-        let spoken = self.commons.spoken.counts();
-        let spoken = spoken.map(|(kind, n)| (vec![("kind", kind.to_owned())], n as f64)).collect();
+        let gossip_sent = self.commons.sent.counts();
+        let spoken = gossip_sent.map(|(kind, n)| (vec![("kind", kind.to_owned())], n as f64)).collect();
         let ready = if self.readiness.reasons().is_empty() { 1.0 } else { 0.0 };
         let disk = rustix::fs::statvfs(&self.state).ok();
         let disk = |blocks: fn(&rustix::fs::StatVfs) -> u64| {
@@ -396,7 +396,7 @@ impl Member {
                 MetricKind::Counter,
                 spoken,
             ),
-            metric("control_letters", "Batches of control messages sent.", MetricKind::Counter, letters),
+            metric("control_letters", "Batches of control messages sent.", MetricKind::Counter, batches),
             metric(
                 "actor_mailbox_messages",
                 "Messages waiting for an actor.",
@@ -426,8 +426,8 @@ impl Member {
 }
 
 /// Returns the event for an authenticated member that sent a message it is not allowed to send.
-fn message_refused(from: &Identity, what: &str) -> Note {
-    Note {
+fn message_refused(from: &Identity, what: &str) -> NewEvent {
+    NewEvent {
         kind: EventType::Warning,
         reason: "MessageRefused",
         object_kind: "Member",
@@ -437,7 +437,7 @@ fn message_refused(from: &Identity, what: &str) -> Note {
 }
 
 /// Logs each refused connection once, with its reason, and emits an event for it.
-async fn note_refusals(mut refused: mpsc::Receiver<Refusal>, events: EventLog) {
+async fn report_refusals(mut refused: mpsc::Receiver<Refusal>, events: EventLog) {
     while let Some(refusal) = refused.recv().await {
         if refusal.reason == RefusalReason::EndedByPeer {
             // The peer refused the connection and reports that itself. Usually it was one of two simultaneous
@@ -445,7 +445,7 @@ async fn note_refusals(mut refused: mpsc::Receiver<Refusal>, events: EventLog) {
             tracing::debug!(%refusal, "connection ended by its other side");
             continue;
         }
-        events.tell(Note {
+        events.record(NewEvent {
             kind: EventType::Warning,
             reason: "ConnectionRefused",
             object_kind: "Peer",
@@ -455,7 +455,7 @@ async fn note_refusals(mut refused: mpsc::Receiver<Refusal>, events: EventLog) {
     }
 }
 
-async fn note_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, events: EventLog) {
+async fn report_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, events: EventLog) {
     while let Some(event) = sessions.recv().await {
         match event {
             codeco_session::Event::Up(peer) => tracing::debug!(%peer, "actor session up"),
@@ -463,7 +463,7 @@ async fn note_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, even
                 tracing::debug!(%peer, %reason, "actor session down");
             }
             codeco_session::Event::Refused(peer, reason) => {
-                events.tell(Note {
+                events.record(NewEvent {
                     kind: EventType::Warning,
                     reason: "SessionRefused",
                     object_kind: "Peer",
@@ -476,9 +476,9 @@ async fn note_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, even
 }
 
 /// Turns supervision events into member events and readiness updates.
-pub async fn note_supervision(mut supervision: mpsc::Receiver<Event>, member: Arc<Member>) {
+pub async fn report_supervision(mut supervision: mpsc::Receiver<Event>, member: Arc<Member>) {
     while let Some(Event { child, kind }) = supervision.recv().await {
-        let note = |kind, reason, message| Note {
+        let note = |kind, reason, message| NewEvent {
             kind,
             reason,
             object_kind: "Actor",
@@ -488,22 +488,22 @@ pub async fn note_supervision(mut supervision: mpsc::Receiver<Event>, member: Ar
         match kind {
             EventKind::Started | EventKind::Stopped => tracing::debug!(%child, ?kind, "actor"),
             EventKind::Failed { reason } => {
-                member.events.tell(note(EventType::Warning, "ActorFailed", format!("failed: {reason}")));
+                member.events.record(note(EventType::Warning, "ActorFailed", format!("failed: {reason}")));
             }
             EventKind::Restarting { .. } => {
-                member.events.tell(note(
+                member.events.record(note(
                     EventType::Normal,
                     "ActorRestarting",
                     "is started again by its supervisor".into(),
                 ));
             }
-            EventKind::GivenUp { reason, again } => {
+            EventKind::GivenUp { reason, retry_after: again } => {
                 let message = format!(
                     "is given up on: {reason}; the process is not ready until it runs, which is tried every {again:?}"
                 );
-                member.events.tell(note(EventType::Warning, "ActorGivenUp", message));
+                member.events.record(note(EventType::Warning, "ActorGivenUp", message));
             }
         }
-        member.spread_readiness();
+        member.publish_readiness();
     }
 }

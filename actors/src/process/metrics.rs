@@ -85,8 +85,8 @@ pub(super) fn classic(text: &str) -> String {
     let is_counter = |name: &str| text.contains(&format!("# TYPE {name} counter\n"));
     let mut classic = String::with_capacity(text.len());
     for line in text.lines().filter(|line| *line != "# EOF" && !line.starts_with("# UNIT ")) {
-        let told = ["# HELP ", "# TYPE "].iter().find_map(|word| Some((*word, line.strip_prefix(word)?)));
-        match told.and_then(|(word, rest)| Some((word, rest.split_once(' ')?))) {
+        let comment = ["# HELP ", "# TYPE "].iter().find_map(|word| Some((*word, line.strip_prefix(word)?)));
+        match comment.and_then(|(word, rest)| Some((word, rest.split_once(' ')?))) {
             Some((word, (name, rest))) if is_counter(name) => {
                 classic.extend([word, name, "_total ", rest, "\n"]);
             }

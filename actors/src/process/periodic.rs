@@ -50,26 +50,26 @@ impl Actor for Periodic {
 
 /// Bounds on the interval between runs of a task that is triggered by changes.
 #[derive(Debug, Clone, Copy)]
-pub struct Pace {
+pub struct IntervalBounds {
     /// Minimum interval between runs.
-    pub least: Duration,
+    pub min: Duration,
     /// Longest wait for a change before the task runs anyway.
-    pub most: Duration,
+    pub max: Duration,
 }
 
 /// Returns an actor that runs `work` at its start, soon after any of `follows` changes, and periodically
 /// otherwise.
-pub fn following_child<F>(
+pub fn change_driven_child<F>(
     name: &str,
     policy: Policy,
-    pace: Pace,
+    pace: IntervalBounds,
     follows: Vec<watch::Receiver<u64>>,
     work: F,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>)
 where
     F: Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync + 'static,
 {
-    follow(name, policy, pace, follows, Arc::new(work))
+    run_on_change(name, policy, pace, follows, Arc::new(work))
 }
 
 /// An actor that does `work` at its start and then every `period`.
@@ -87,10 +87,10 @@ where
 
 // Not generic, so that the actor and its timers are compiled once here instead of for every kind of task.
 
-fn follow(
+fn run_on_change(
     name: &str,
     policy: Policy,
-    pace: Pace,
+    pace: IntervalBounds,
     mut follows: Vec<watch::Receiver<u64>>,
     work: Work,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
@@ -103,10 +103,10 @@ fn follow(
             }
             // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
             let _ = ticked.try_send(PeriodicMessage::Tick);
-            tokio::time::sleep(pace.least).await;
+            tokio::time::sleep(pace.min).await;
             let changes = follows.iter_mut().map(|follow| Box::pin(follow.changed()));
             // The watch senders live as long as the process, so only a change or the timeout ends the wait.
-            let _ = tokio::time::timeout(pace.most, futures::future::select_all(changes)).await;
+            let _ = tokio::time::timeout(pace.max, futures::future::select_all(changes)).await;
         }
     });
     (spec, child)

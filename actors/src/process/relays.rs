@@ -14,7 +14,7 @@ const NAMES_MAX: usize = 8;
 
 /// A snapshot of a member's use of relays.
 #[derive(Debug, Clone, Default)]
-pub struct Reach {
+pub struct RelayStatus {
     own_cluster: Option<ClusterName>,
     dial_out_only: bool,
     /// Connected members that relay for this member.
@@ -25,7 +25,7 @@ pub struct Reach {
     others: BTreeSet<ClusterName>,
 }
 
-impl Reach {
+impl RelayStatus {
     /// Takes a snapshot of `member`'s connections.
     #[must_use]
     pub fn of(member: &Member) -> Self {
@@ -47,7 +47,7 @@ impl Reach {
 
     /// Returns a warning if the member can only dial out and has no relay to other clusters.
     #[must_use]
-    pub fn alone(&self) -> Option<String> {
+    pub fn isolation_warning(&self) -> Option<String> {
         let own = self.own_cluster.as_ref()?;
         // The lead of the own cluster relays only within it, and reaches no more clusters than this member.
         let within = format!("{own}/");
@@ -76,7 +76,7 @@ impl Reach {
             return None;
         }
         let did = "looked at which connections go through relays";
-        if let Some(alone) = self.alone() {
+        if let Some(alone) = self.isolation_warning() {
             let check = CheckView::new("relays", Verdict::Warning, did, alone);
             return Some(check.next("start a hub that it is told with --hub, or name a relay with --relay"));
         }
@@ -111,24 +111,25 @@ mod tests {
 
     #[test]
     fn member_that_can_only_dial_out_and_has_no_relay_is_said_to_reach_its_own_cluster() {
-        let mut reach = Reach { own_cluster: Some(cluster("west")), dial_out_only: true, ..Reach::default() };
-        let said = reach.alone().unwrap();
+        let mut reach =
+            RelayStatus { own_cluster: Some(cluster("west")), dial_out_only: true, ..RelayStatus::default() };
+        let said = reach.isolation_warning().unwrap();
         assert!(said.contains("reaches just its own cluster west;") && said.contains("--relay"), "{said}");
         assert_eq!(reach.check().unwrap().verdict, Verdict::Warning);
         reach.relays = vec!["west/lead".into()];
-        assert!(reach.alone().is_some(), "its lead relays within the cluster alone");
+        assert!(reach.isolation_warning().is_some(), "its lead relays within the cluster alone");
         reach.others.insert(cluster("east"));
-        assert!(reach.alone().unwrap().contains("dialled itself: east"));
+        assert!(reach.isolation_warning().unwrap().contains("dialled itself: east"));
         reach.relays.push("hub-1".into());
-        assert_eq!(reach.alone(), None);
+        assert_eq!(reach.isolation_warning(), None);
         reach.relays.clear();
         reach.dial_out_only = false;
-        assert_eq!(reach.alone(), None, "others may dial it");
+        assert_eq!(reach.isolation_warning(), None, "others may dial it");
     }
 
     #[test]
     fn check_up_names_relayed_members_and_their_relays_and_is_left_out_where_nothing_is_relayed() {
-        let mut reach = Reach { own_cluster: Some(cluster("west")), ..Reach::default() };
+        let mut reach = RelayStatus { own_cluster: Some(cluster("west")), ..RelayStatus::default() };
         assert_eq!(reach.check(), None);
         reach.relays = vec!["hub-1".into()];
         reach.relayed = (0..9).map(|n| (format!("east/n{n}"), "hub-1".into())).collect();

@@ -53,8 +53,8 @@ impl fmt::Debug for ChildSpec {
 }
 
 impl ChildSpec {
-    /// A child started by `factory`, which must link it to [`ChildContext::supervisor`]. It has 10 s to start and
-    /// 5 s to stop.
+    /// A child started by `factory`, which must link it to [`ChildContext::supervisor`]. It has 10 s to start
+    /// and 5 s to stop.
     pub fn new<F, Fut>(name: &str, policy: Policy, factory: F) -> Self
     where
         F: Fn(ChildContext) -> Fut + Send + Sync + 'static,
@@ -99,8 +99,8 @@ impl ChildSpec {
         self
     }
 
-    /// Sets how long the child may take to stop before it is killed. A child that is a supervisor needs the sum of
-    /// its children's times.
+    /// Sets how long the child may take to stop before it is killed. A child that is a supervisor needs the
+    /// sum of its children's times.
     #[must_use]
     pub fn stop_timeout(mut self, timeout: Duration) -> Self {
         self.stop_timeout = timeout;

@@ -2,14 +2,15 @@
 //!
 //! The three strategies are those of Erlang's supervisors. The shell feeds [`Input`]s and carries out the
 //! [`Action`]s in order; each [`Action::Start`] must be answered with [`Input::Started`] or [`Input::Failed`]
-//! before the next one is issued, so that children always start one at a time and in the order they are listed.
+//! before the next one is issued, so that children always start one at a time and in the order they are
+//! listed.
 //!
 //! A child that fails more than [`Intensity::restarts_max`] times within [`Intensity::window`] is given up.
 //! Under [`Strategy::OneForAll`] and [`Strategy::RestForOne`] the children that would have restarted with it
 //! are given up too, because they cannot run without it; all others stay up.
 //!
 //! The cause of the failure, such as a full disk, may go away, and there may be no operator to restart the
-//! process. So a child that was given up is retried periodically ([`Policy::again`]).
+//! process. So a child that was given up is retried periodically ([`Policy::retry_after`]).
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -68,7 +69,7 @@ pub struct Policy {
     pub backoff: Backoff,
     /// Delay before a child that was given up is retried. If it fails again within the window, it is given up
     /// at once.
-    pub again: Micros,
+    pub retry_after: Micros,
 }
 
 impl Default for Policy {
@@ -83,7 +84,7 @@ impl Default for Policy {
                 max: Micros::from_secs(5),
                 jitter_percent: 25,
             },
-            again: Micros::from_secs(30),
+            retry_after: Micros::from_secs(30),
         }
     }
 }
@@ -160,7 +161,7 @@ struct Child {
     /// Times of the failures within the window, oldest first; hardly longer than `restarts_max + 1`.
     failures: VecDeque<BootTime>,
     /// End of the trial period after a retry: a failure before then gives the child up again at once.
-    on_trial: BootTime,
+    trial_until: BootTime,
 }
 
 /// The state machine. See the module for the contract.
@@ -180,7 +181,7 @@ impl RestartCore {
             policy: *policy,
             state: ChildState::Waiting(Ticket(0)),
             failures: VecDeque::new(),
-            on_trial: BootTime(0),
+            trial_until: BootTime(0),
         };
         Self {
             strategy,
@@ -218,7 +219,7 @@ impl RestartCore {
                     child.state = ChildState::GivenUp(later);
                 }
                 (ChildState::GivenUp(due), None) if due == ticket => {
-                    child.on_trial = now + child.policy.intensity.window;
+                    child.trial_until = now + child.policy.intensity.window;
                     child.state = ChildState::Queued;
                 }
                 (ChildState::Waiting(due), _) if due == ticket => child.state = ChildState::Queued,
@@ -258,8 +259,8 @@ impl RestartCore {
         if !is_up(child.state) {
             return Vec::new();
         }
-        let failures = child.note_failure(now);
-        let (policy, on_trial) = (child.policy, now < child.on_trial);
+        let failures = child.record_failure(now);
+        let (policy, on_trial) = (child.policy, now < child.trial_until);
         let mut group = self.group_of(index);
         let mut actions = self.stop_others(&group, index);
         let ticket = Ticket(self.next_ticket);
@@ -268,7 +269,7 @@ impl RestartCore {
             self.set_all(&group, ChildState::GivenUp(ticket));
             group.retain(|member| *member != index);
             group.insert(0, index);
-            actions.push(Action::GiveUp { ticket, children: group, failures, after: policy.again });
+            actions.push(Action::GiveUp { ticket, children: group, failures, after: policy.retry_after });
         } else {
             self.set_all(&group, ChildState::Waiting(ticket));
             let after = self.wait(policy.backoff, failures);
@@ -324,7 +325,7 @@ fn is_up(state: ChildState) -> bool {
 
 impl Child {
     /// Records a failure and returns the number of failures within the window.
-    fn note_failure(&mut self, now: BootTime) -> u32 {
+    fn record_failure(&mut self, now: BootTime) -> u32 {
         let window = self.policy.intensity.window;
         while self.failures.front().is_some_and(|first| now.since(*first) > window) {
             self.failures.pop_front();

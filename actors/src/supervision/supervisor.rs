@@ -38,7 +38,7 @@ pub enum EventKind {
         /// The reason for giving up.
         reason: String,
         /// Delay before the next retry.
-        again: Duration,
+        retry_after: Duration,
     },
     /// The child was stopped cleanly, or has finished its work.
     Stopped,
@@ -149,7 +149,7 @@ pub enum SupervisorMessage {
 impl ractor::Message for SupervisorMessage {}
 
 #[derive(Debug)]
-struct Running {
+struct SupervisedChild {
     spec: ChildSpec,
     entry: Arc<ActorEntry>,
     /// The current instance; `None` if there is none, or if the supervisor itself is stopping it.
@@ -161,7 +161,7 @@ struct Running {
 #[derive(Debug)]
 pub struct SupervisorState {
     core: RestartCore,
-    children: Vec<Running>,
+    children: Vec<SupervisedChild>,
     events: mpsc::Sender<Event>,
     entry: Arc<ActorEntry>,
     introspection: Introspection,
@@ -181,7 +181,7 @@ impl Actor for Supervisor {
         let policies: Vec<Policy> = spec.children.iter().map(|child| child.policy).collect();
         let running = |spec: ChildSpec| {
             let entry = introspection.register(&spec.name, Some(entry.name()));
-            Running { spec, entry, cell: None, started_before: false }
+            SupervisedChild { spec, entry, cell: None, started_before: false }
         };
         myself.send_message(SupervisorMessage::Begin)?;
         Ok(SupervisorState {
@@ -228,7 +228,7 @@ impl Actor for Supervisor {
         let Some(child) = state.child_running_as(cell.get_id()) else { return Ok(()) };
         state.children[child.0].cell = None;
         if failed {
-            state.note_failure(child, reason);
+            state.record_failure(child, reason);
             state.run(&myself, Input::Failed(child)).await;
         } else {
             state.children[child.0].entry.set_error(&reason);
@@ -252,7 +252,7 @@ impl Actor for Supervisor {
 
 impl SupervisorState {
     fn child_running_as(&self, id: ActorId) -> Option<ChildIndex> {
-        let is_it = |child: &Running| child.cell.as_ref().is_some_and(|cell| cell.get_id() == id);
+        let is_it = |child: &SupervisedChild| child.cell.as_ref().is_some_and(|cell| cell.get_id() == id);
         self.children.iter().position(is_it).map(ChildIndex)
     }
 
@@ -275,7 +275,7 @@ impl SupervisorState {
                 let after = after.to_duration();
                 for child in children {
                     self.children[child.0].entry.set_state(ActorState::Restarting);
-                    self.tell(child, EventKind::Restarting { after });
+                    self.emit(child, EventKind::Restarting { after });
                 }
                 // The timer's result is ignored: it fails only if the supervisor itself is gone.
                 drop(myself.send_after(after, move || SupervisorMessage::RestartDue(ticket)));
@@ -287,7 +287,7 @@ impl SupervisorState {
             }
             Action::Rest(child) => {
                 self.children[child.0].entry.set_state(ActorState::Stopped);
-                self.tell(child, EventKind::Stopped);
+                self.emit(child, EventKind::Stopped);
             }
         }
         None
@@ -297,7 +297,7 @@ impl SupervisorState {
         let child = &mut self.children[index.0];
         child.entry.set_state(ActorState::Starting);
         if child.started_before {
-            child.entry.counters().note_restart();
+            child.entry.counters().record_restart();
         }
         child.started_before = true;
         let context = ChildContext {
@@ -309,11 +309,11 @@ impl SupervisorState {
             Ok(cell) => {
                 child.cell = Some(cell);
                 child.entry.set_state(ActorState::Running);
-                self.tell(index, EventKind::Started);
+                self.emit(index, EventKind::Started);
                 Input::Started(index)
             }
             Err(StartError(reason)) => {
-                self.note_failure(index, format!("could not be started: {reason}"));
+                self.record_failure(index, format!("could not be started: {reason}"));
                 Input::Failed(index)
             }
         }
@@ -334,14 +334,14 @@ impl SupervisorState {
             let _ = cell.kill_and_wait(Some(KILL_TIMEOUT)).await;
         }
         child.entry.set_state(ActorState::Stopped);
-        self.tell(index, EventKind::Stopped);
+        self.emit(index, EventKind::Stopped);
     }
 
-    fn note_failure(&self, child: ChildIndex, reason: String) {
+    fn record_failure(&self, child: ChildIndex, reason: String) {
         let entry = &self.children[child.0].entry;
-        entry.counters().note_failure();
+        entry.counters().record_failure();
         entry.set_error(&reason);
-        self.tell(child, EventKind::Failed { reason });
+        self.emit(child, EventKind::Failed { reason });
     }
 
     fn give_up(&self, children: &[ChildIndex], failures: u32, again: Duration) {
@@ -362,11 +362,11 @@ impl SupervisorState {
             };
             entry.set_state(ActorState::GivenUp);
             entry.set_error(&reason);
-            self.tell(*child, EventKind::GivenUp { reason, again });
+            self.emit(*child, EventKind::GivenUp { reason, retry_after: again });
         }
     }
 
-    fn tell(&self, child: ChildIndex, kind: EventKind) {
+    fn emit(&self, child: ChildIndex, kind: EventKind) {
         let event = Event { child: self.children[child.0].entry.name().to_owned(), kind };
         if let Err(mpsc::error::TrySendError::Full(event)) = self.events.try_send(event) {
             tracing::warn!(child = event.child, kind = ?event.kind, "nobody drains supervision events: dropped");

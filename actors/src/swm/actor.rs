@@ -12,7 +12,7 @@ use std::fmt::{self, Debug};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use codeco_placement::cores::{Core, Sorted};
+use codeco_placement::cores::{ClassifiedOutput, Core};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::ControlMessage;
@@ -20,7 +20,7 @@ use codeco_protocol::units::BootTime;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
-use super::{post::Post, trace};
+use super::{router::ControlRouter, trace};
 use crate::clock::{Alarm, boot_now};
 use crate::journal::Journal;
 use crate::mailbox::{CallError, Tracked};
@@ -39,7 +39,7 @@ pub trait Effects<C: Core>: Send + Sync + 'static {
 }
 
 /// A core restored from disk, with its initial inputs and outputs.
-pub struct Started<C: Core> {
+pub struct RestoredCore<C: Core> {
     /// The core.
     pub core: C,
     /// Its journal.
@@ -51,7 +51,7 @@ pub struct Started<C: Core> {
 }
 
 /// Restores a core, at each start of its actor.
-pub type Restore<C> = Arc<dyn Fn() -> BoxFuture<'static, Result<Started<C>, String>> + Send + Sync>;
+pub type Restore<C> = Arc<dyn Fn() -> BoxFuture<'static, Result<RestoredCore<C>, String>> + Send + Sync>;
 
 /// A closure that runs inside the actor with exclusive access to the core; used for queries and user
 /// commands.
@@ -64,7 +64,7 @@ pub enum CoreMessage<C: Core> {
     /// An input.
     Input(C::Input),
     /// Inputs that accumulated while this message was in the mailbox.
-    Gathered(Arc<Gathered<C>>),
+    Batch(Arc<InputBatch<C>>),
     /// Control messages from another member. Answers to that member go to `reply`, if given.
     Deliver {
         /// The sender, authenticated by its certificate.
@@ -86,7 +86,7 @@ impl<C: Core> Debug for CoreMessage<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Input(_) => "Input",
-            Self::Gathered(_) => "Gathered",
+            Self::Batch(_) => "Batch",
             Self::Deliver { .. } => "Deliver",
             Self::Job(..) => "Job",
             Self::Wake => "Wake",
@@ -96,16 +96,16 @@ impl<C: Core> Debug for CoreMessage<C> {
 }
 
 /// Inputs that share one mailbox message, so that a busy core journals their results in one write.
-pub struct Gathered<C: Core>(Mutex<Option<Vec<C::Input>>>);
+pub struct InputBatch<C: Core>(Mutex<Option<Vec<C::Input>>>);
 
 /// Maximum number of inputs in a batch.
-const GATHERED_MAX: usize = 1_024;
+const INPUT_BATCH_MAX: usize = 1_024;
 
-impl<C: Core> Gathered<C> {
+impl<C: Core> InputBatch<C> {
     /// Adds an input, or gives it back if the batch is full or already consumed.
     fn add(&self, input: C::Input) -> Result<(), C::Input> {
         match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
-            Some(inputs) if inputs.len() < GATHERED_MAX => {
+            Some(inputs) if inputs.len() < INPUT_BATCH_MAX => {
                 inputs.push(input);
                 Ok(())
             }
@@ -119,15 +119,15 @@ impl<C: Core> Gathered<C> {
 }
 
 /// Collects a core's inputs into batches.
-pub struct Gatherer<C: Core>(Mutex<Weak<Gathered<C>>>);
+pub struct InputBatcher<C: Core>(Mutex<Weak<InputBatch<C>>>);
 
-impl<C: Core> Default for Gatherer<C> {
+impl<C: Core> Default for InputBatcher<C> {
     fn default() -> Self {
         Self(Mutex::new(Weak::new()))
     }
 }
 
-impl<C: Core> Gatherer<C> {
+impl<C: Core> InputBatcher<C> {
     /// Adds an input to the pending batch. If that starts a new batch, returns the message to send to the
     /// core.
     pub fn add(&self, input: C::Input) -> Option<CoreMessage<C>> {
@@ -137,9 +137,9 @@ impl<C: Core> Gatherer<C> {
             Some(gathered) => gathered.add(input).err()?,
             None => input,
         };
-        let gathered = Arc::new(Gathered(Mutex::new(Some(vec![input]))));
+        let gathered = Arc::new(InputBatch(Mutex::new(Some(vec![input]))));
         *waiting = Arc::downgrade(&gathered);
-        Some(CoreMessage::Gathered(gathered))
+        Some(CoreMessage::Batch(gathered))
     }
 }
 
@@ -148,7 +148,7 @@ pub struct CoreActor<C: Core> {
     /// Restores the core.
     pub restore: Restore<C>,
     /// Routes messages to other members.
-    pub post: Arc<Post>,
+    pub router: Arc<ControlRouter>,
     /// Carries out all other outputs.
     pub effects: Arc<dyn Effects<C>>,
     /// Time at which the ticker wakes the actor, in microseconds of the boot clock.
@@ -162,14 +162,14 @@ pub struct CoreState<C: Core> {
 }
 
 impl<C: Core> CoreState<C> {
-    fn tell(&mut self, now: BootTime, input: C::Input, out: &mut Vec<C::Output>) {
-        trace::told(C::NAME, now, &input);
+    fn feed(&mut self, now: BootTime, input: C::Input, out: &mut Vec<C::Output>) {
+        trace::log_input(C::NAME, now, &input);
         self.core.handle(now, input, out);
     }
 
-    fn tell_all(&mut self, now: BootTime, inputs: Vec<C::Input>, out: &mut Vec<C::Output>) {
+    fn feed_all(&mut self, now: BootTime, inputs: Vec<C::Input>, out: &mut Vec<C::Output>) {
         for input in &inputs {
-            trace::told(C::NAME, now, input);
+            trace::log_input(C::NAME, now, input);
         }
         self.core.handle_all(now, inputs, out);
     }
@@ -177,37 +177,41 @@ impl<C: Core> CoreState<C> {
 
 impl<C: Core> CoreActor<C> {
     /// Feeds one message to the core and carries out the outputs.
-    fn take(&self, state: &mut CoreState<C>, message: CoreMessage<C>) -> Result<(), ActorProcessingErr> {
+    fn handle_message(
+        &self,
+        state: &mut CoreState<C>,
+        message: CoreMessage<C>,
+    ) -> Result<(), ActorProcessingErr> {
         let now = boot_now();
         let mut outputs = Vec::new();
         match message {
             CoreMessage::Input(input) => {
-                state.tell(now, input, &mut outputs);
-                self.settle(state, now, outputs, None)?;
+                state.feed(now, input, &mut outputs);
+                self.commit_outputs(state, now, outputs, None)?;
             }
-            CoreMessage::Gathered(gathered) => {
-                state.tell_all(now, gathered.take(), &mut outputs);
-                self.settle(state, now, outputs, None)?;
+            CoreMessage::Batch(gathered) => {
+                state.feed_all(now, gathered.take(), &mut outputs);
+                self.commit_outputs(state, now, outputs, None)?;
             }
             CoreMessage::Deliver { from, messages, reply } => {
                 let inputs = messages.into_iter().filter_map(|message| C::message(&from, message));
-                state.tell_all(now, inputs.collect(), &mut outputs);
+                state.feed_all(now, inputs.collect(), &mut outputs);
                 let asker = reply.as_ref().map(|_| from.id);
-                let answers = self.settle(state, now, outputs, asker)?;
+                let answers = self.commit_outputs(state, now, outputs, asker)?;
                 if let Some(reply) = reply {
                     // A caller that has timed out will retry.
                     let _ = reply.send(answers);
                 }
             }
             CoreMessage::Job(name, job) => {
-                trace::told(C::NAME, now, &format_args!("Job({name})"));
+                trace::log_input(C::NAME, now, &format_args!("Job({name})"));
                 let finish = job(&mut state.core, now, &mut outputs);
-                self.settle(state, now, outputs, None)?;
+                self.commit_outputs(state, now, outputs, None)?;
                 finish();
             }
             CoreMessage::Wake => {
-                state.tell(now, C::tick(), &mut outputs);
-                self.settle(state, now, outputs, None)?;
+                state.feed(now, C::tick(), &mut outputs);
+                self.commit_outputs(state, now, outputs, None)?;
             }
             CoreMessage::Panic => panic!("a fault was injected"),
         }
@@ -216,7 +220,7 @@ impl<C: Core> CoreActor<C> {
 
     /// Journals the records in `outputs`, then carries out the rest. Returns the messages for `asker` and
     /// routes all others.
-    fn settle(
+    fn commit_outputs(
         &self,
         state: &mut CoreState<C>,
         now: BootTime,
@@ -226,9 +230,9 @@ impl<C: Core> CoreActor<C> {
         let mut records = Vec::new();
         let mut rest = Vec::with_capacity(outputs.len());
         for output in outputs {
-            trace::answered(C::NAME, now, &output);
-            match C::sort(output) {
-                Sorted::Journal(record) => records.push(record),
+            trace::log_output(C::NAME, now, &output);
+            match C::classify(output) {
+                ClassifiedOutput::Journal(record) => records.push(record),
                 other => rest.push(other),
             }
         }
@@ -243,17 +247,17 @@ impl<C: Core> CoreActor<C> {
             })?;
         }
         self.effects.observe(&state.core);
-        let mut letters: BTreeMap<MemberId, Vec<ControlMessage>> = BTreeMap::new();
+        let mut batches: BTreeMap<MemberId, Vec<ControlMessage>> = BTreeMap::new();
         for sorted in rest {
             match sorted {
-                Sorted::Send(to, message) => letters.entry(to).or_default().push(message),
-                Sorted::Other(output) => self.effects.carry_out(output),
-                Sorted::Journal(_) => unreachable!("journal records were taken out above"),
+                ClassifiedOutput::Send(to, message) => batches.entry(to).or_default().push(message),
+                ClassifiedOutput::Other(output) => self.effects.carry_out(output),
+                ClassifiedOutput::Journal(_) => unreachable!("journal records were taken out above"),
             }
         }
-        let answers = asker.and_then(|asker| letters.remove(&asker)).unwrap_or_default();
-        for (to, messages) in letters {
-            self.post.send(to, messages);
+        let answers = asker.and_then(|asker| batches.remove(&asker)).unwrap_or_default();
+        for (to, messages) in batches {
+            self.router.send(to, messages);
         }
         self.alarm.set(state.core.next_tick(boot_now()));
         Ok(answers)
@@ -270,13 +274,13 @@ impl<C: Core> Actor for CoreActor<C> {
         _myself: ActorRef<Self::Msg>,
         (): Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
-        let Started { core, journal, mut outputs, inputs } = (self.restore)().await?;
+        let RestoredCore { core, journal, mut outputs, inputs } = (self.restore)().await?;
         let now = boot_now();
         let mut state = CoreState { core, journal };
         for input in inputs {
-            state.tell(now, input, &mut outputs);
+            state.feed(now, input, &mut outputs);
         }
-        self.settle(&mut state, now, outputs, None)?;
+        self.commit_outputs(&mut state, now, outputs, None)?;
         Ok(state)
     }
 
@@ -286,7 +290,7 @@ impl<C: Core> Actor for CoreActor<C> {
         message: Self::Msg,
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        self.take(state, message.open())
+        self.handle_message(state, message.open())
     }
 }
 
@@ -299,7 +303,7 @@ const MAILBOX_MAX: u64 = 4_096;
 pub fn core_child<C: Core>(
     policy: Policy,
     restore: Restore<C>,
-    post: Arc<Post>,
+    router: Arc<ControlRouter>,
     effects: Arc<dyn Effects<C>>,
 ) -> (ChildSpec, ChildRef<CoreMessage<C>>) {
     let alarm = Arc::new(Alarm::default());
@@ -308,7 +312,7 @@ pub fn core_child<C: Core>(
         move || {
             let actor = CoreActor {
                 restore: Arc::clone(&restore),
-                post: Arc::clone(&post),
+                router: Arc::clone(&router),
                 effects: Arc::clone(&effects),
                 alarm: Arc::clone(&alarm),
             };
@@ -323,7 +327,7 @@ pub fn core_child<C: Core>(
 /// Wakes the actor at each alarm, until the actor has stopped permanently.
 async fn tick<C: Core>(child: ChildRef<CoreMessage<C>>, alarm: Arc<Alarm>) {
     while let Some(running) = child.running().await {
-        if !alarm.goes_off(Duration::from_millis(2), Duration::from_secs(1)).await {
+        if !alarm.wait(Duration::from_millis(2), Duration::from_secs(1)).await {
             continue;
         }
         if running.try_send(CoreMessage::Wake).is_err() {
@@ -378,9 +382,9 @@ mod tests {
 
     #[test]
     fn inputs_that_wait_are_taken_together_and_none_is_lost_with_a_mailbox() {
-        let gatherer = Gatherer::<Home>::default();
+        let gatherer = InputBatcher::<Home>::default();
         let sent = |message: Option<CoreMessage<Home>>| match message {
-            Some(CoreMessage::Gathered(gathered)) => gathered,
+            Some(CoreMessage::Batch(gathered)) => gathered,
             other => panic!("{other:?}"),
         };
         let first = sent(gatherer.add(HomeInput::Tick));
@@ -408,9 +412,9 @@ mod tests {
         }
     }
 
-    struct Nothing;
+    struct NoEffects;
 
-    impl Effects<Ledger> for Nothing {
+    impl Effects<Ledger> for NoEffects {
         fn carry_out(&self, _: LedgerOutput) {}
         fn observe(&self, _: &Ledger) {}
     }
@@ -460,8 +464,8 @@ mod tests {
         let mut state = CoreState { core, journal };
         let actor = CoreActor {
             restore: Arc::new(|| unreachable!("it is there")),
-            post: Post::new(Identity { role: Role::Hub, id: MemberId(1) }),
-            effects: Arc::new(Nothing),
+            router: ControlRouter::new(Identity { role: Role::Hub, id: MemberId(1) }),
+            effects: Arc::new(NoEffects),
             alarm: Arc::default(),
         };
         let mut logged = |filter: &str, input| {
@@ -470,7 +474,7 @@ mod tests {
             let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
             let subscriber = subscriber.with_writer(move || writer.clone()).finish();
             tracing::subscriber::with_default(subscriber, || {
-                actor.take(&mut state, CoreMessage::Input(input)).unwrap();
+                actor.handle_message(&mut state, CoreMessage::Input(input)).unwrap();
             });
             let bytes = log.0.lock().unwrap().clone();
             String::from_utf8(bytes).unwrap()

@@ -13,12 +13,12 @@ const TARGET: &str = "codeco::core";
 const TEXT_BYTES_MAX: usize = 4_096;
 
 /// Logs an input before the core handles it.
-pub(super) fn told(core: &'static str, now: BootTime, input: &dyn Debug) {
+pub(super) fn log_input(core: &'static str, now: BootTime, input: &dyn Debug) {
     tracing::trace!(target: TARGET, core, now = now.0, input = %Excerpt(input));
 }
 
 /// Logs an output of a core.
-pub(super) fn answered(core: &'static str, now: BootTime, output: &dyn Debug) {
+pub(super) fn log_output(core: &'static str, now: BootTime, output: &dyn Debug) {
     tracing::trace!(target: TARGET, core, now = now.0, output = %Excerpt(output));
 }
 
@@ -27,7 +27,7 @@ struct Excerpt<'a>(&'a dyn Debug);
 
 impl fmt::Display for Excerpt<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut room = Room { left: TEXT_BYTES_MAX, f };
+        let mut room = LimitedWriter { left: TEXT_BYTES_MAX, f };
         // If the underlying writer failed, the next write reports the error.
         match write!(room, "{:?}", self.0) {
             Ok(()) => Ok(()),
@@ -37,12 +37,12 @@ impl fmt::Display for Excerpt<'_> {
 }
 
 /// A writer that fails once its limit is reached, which stops further formatting.
-struct Room<'a, 'b> {
+struct LimitedWriter<'a, 'b> {
     left: usize,
     f: &'a mut fmt::Formatter<'b>,
 }
 
-impl fmt::Write for Room<'_, '_> {
+impl fmt::Write for LimitedWriter<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let end = text.floor_char_boundary(self.left);
         self.f.write_str(&text[..end])?;

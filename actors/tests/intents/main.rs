@@ -2,28 +2,28 @@
 //! real cores, from manifest to node.
 #![allow(clippy::unwrap_used)]
 
+mod harness;
 mod published;
 #[path = "../../../protocol/tests/samples/mod.rs"]
 mod samples;
-mod stage;
 
 use codeco_placement::decision::Level as DecidedBy;
 use codeco_placement::home::PlanAction;
 use codeco_protocol::demands::Level;
 use codeco_protocol::units::Micros;
-use stage::{Node, Stage, channel, clusters, distinct, id, manifest};
+use harness::{Harness, Node, channel, clusters, distinct, id, manifest};
 
 /// The reasons of all filters of a decision.
-fn filters(stage: &Stage, service: &str, by: DecidedBy) -> String {
+fn filters(stage: &Harness, service: &str, by: DecidedBy) -> String {
     let view = stage.explained(service, by);
     view.filters.iter().map(|f| format!("{}× {}", f.count, f.reason)).collect::<Vec<_>>().join("; ")
 }
 
-fn told(stage: &Stage, service: &str, by: DecidedBy) -> String {
+fn intents_text(stage: &Harness, service: &str, by: DecidedBy) -> String {
     stage.explained(service, by).intents.join("; ")
 }
 
-fn part(stage: &Stage, service: &str, by: DecidedBy, name: &str) -> (f64, f64) {
+fn part(stage: &Harness, service: &str, by: DecidedBy, name: &str) -> (f64, f64) {
     let view = stage.explained(service, by);
     let winner = view.candidates.iter().find(|c| Some(&c.name) == view.chosen.as_ref()).unwrap();
     let part = winner.parts.iter().find(|p| p.name == name).unwrap();
@@ -33,7 +33,7 @@ fn part(stage: &Stage, service: &str, by: DecidedBy, name: &str) -> (f64, f64) {
 #[test]
 fn qos_class_of_gold_gets_the_room_that_becomes_free_before_best_effort() {
     for gold_first in [true, false] {
-        let mut stage = Stage::of(1, 1);
+        let mut stage = Harness::of(1, 1);
         stage.apply(&manifest("first", "", &[("s", "3500m", "")]));
         let gold = manifest("gold", "qosClass: Gold", &[("g", "3", "")]);
         let plain = manifest("plain", "", &[("p", "3", "")]);
@@ -46,13 +46,15 @@ fn qos_class_of_gold_gets_the_room_that_becomes_free_before_best_effort() {
         stage.run(8_000);
         assert_eq!(stage.places("gold", "g"), ["c1/n1"]);
         assert!(stage.places("plain", "p").is_empty());
-        assert!(told(&stage, "g", DecidedBy::Cluster).contains("qosClass Gold: placed before Silver"));
+        assert!(
+            intents_text(&stage, "g", DecidedBy::Cluster).contains("qosClass Gold: placed before Silver")
+        );
     }
 }
 
 #[test]
 fn qos_class_of_gold_stops_nothing_unless_its_lead_is_told_to_make_room() {
-    let mut stage = Stage::of(1, 1);
+    let mut stage = Harness::of(1, 1);
     stage.apply(&manifest("plain", "", &[("p", "3", "")]));
     stage.apply(&manifest("gold", "qosClass: Gold", &[("g", "3", "")]));
     assert_eq!(stage.places("plain", "p"), ["c1/n1"]);
@@ -66,7 +68,7 @@ fn declared(level: Option<Level>) -> Node {
 #[test]
 fn security_and_compliance_classes_take_out_nodes_that_declare_less_or_nothing() {
     for (field, class, nodes) in [("securityClass", "Good", 1), ("complianceClass", "Medium", 2)] {
-        let mut stage = Stage::new();
+        let mut stage = Harness::new();
         let nodes_of = [declared(None), declared(Some(Level::Medium)), declared(Some(Level::High))];
         stage.add(&nodes_of, |_| {});
         stage.apply(&manifest("a", &format!("{field}: {class}"), &[("s", "100m", "")]));
@@ -79,14 +81,15 @@ fn security_and_compliance_classes_take_out_nodes_that_declare_less_or_nothing()
             "{reasons}"
         );
         assert!(
-            told(&stage, "s", DecidedBy::Node).contains(&format!("{field} {class}: only nodes that declare"))
+            intents_text(&stage, "s", DecidedBy::Node)
+                .contains(&format!("{field} {class}: only nodes that declare"))
         );
     }
 }
 
 #[test]
 fn security_class_nobody_declares_makes_the_plan_wait_and_says_what_would_make_it_fit() {
-    let mut stage = Stage::of(2, 2);
+    let mut stage = Harness::of(2, 2);
     let plan = stage.plan(&manifest("a", "securityClass: High", &[("s", "100m", "")]));
     assert_eq!(plan.replicas[0].action, PlanAction::Wait);
     let why = &plan.replicas[0].why;
@@ -100,11 +103,11 @@ fn security_class_nobody_declares_makes_the_plan_wait_and_says_what_would_make_i
 fn failure_tolerance_keeps_copies_apart_among_nodes_or_clusters_where_greenness_would_stack_them() {
     let spec = |class: &str| format!("performanceProfile: Greenness\n{class}\nplacement: {{replicas: 3}}");
     let placed = |class: &str| {
-        let mut stage = Stage::of(3, 3);
+        let mut stage = Harness::of(3, 3);
         stage.apply(&manifest("a", &spec(class), &[("s", "100m", "")]));
         (
             stage.places("a", "s"),
-            told(&stage, "s", DecidedBy::Cluster),
+            intents_text(&stage, "s", DecidedBy::Cluster),
             part(&stage, "s", DecidedBy::Node, "spread"),
         )
     };
@@ -120,7 +123,7 @@ fn failure_tolerance_keeps_copies_apart_among_nodes_or_clusters_where_greenness_
 
 #[test]
 fn failure_tolerance_is_no_filter_and_spread_is_one() {
-    let mut stage = Stage::of(1, 2);
+    let mut stage = Harness::of(1, 2);
     stage.apply(&manifest("a", "appFailureTolerance: High\nplacement: {replicas: 4}", &[("s", "100m", "")]));
     assert_eq!(stage.places("a", "s").len(), 4);
     stage.apply(&manifest("b", "placement: {replicas: 4, spread: {maxPerNode: 1}}", &[("t", "100m", "")]));
@@ -132,7 +135,7 @@ fn failure_tolerance_is_no_filter_and_spread_is_one() {
 
 #[test]
 fn spread_per_cluster_and_per_zone_limits_copies_there() {
-    let mut stage = Stage::of(2, 3);
+    let mut stage = Harness::of(2, 3);
     stage.apply(&manifest("a", "placement: {replicas: 4, spread: {maxPerCluster: 1}}", &[("s", "100m", "")]));
     let placed = stage.places("a", "s");
     assert_eq!((placed.len(), clusters(&placed).len()), (2, 2), "{placed:?}");
@@ -147,7 +150,7 @@ fn spread_per_cluster_and_per_zone_limits_copies_there() {
     assert!(plan.replicas.iter().all(|r| r.action == PlanAction::Create), "{plan:#?}");
 
     let zone = |name: &str| Node::default().label("topology.kubernetes.io/zone", name);
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     stage.add(&[zone("z1"), zone("z1"), zone("z2"), Node::default()], |_| {});
     stage.add(&[zone("z2"), zone("z3")], |_| {});
     stage.apply(&manifest("a", "placement: {replicas: 6, spread: {maxPerZone: 1}}", &[("s", "100m", "")]));
@@ -161,7 +164,7 @@ fn spread_per_cluster_and_per_zone_limits_copies_there() {
 #[test]
 fn residency_keeps_copies_where_node_or_cluster_says_it_is() {
     let region = |name: &str| Node::default().label("topology.kubernetes.io/region", name);
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     stage.add(&[Node::default()], |_| {});
     stage.add(&[region("us"), Node::default()], |options| {
         options.labels.insert("topology.kubernetes.io/region".into(), "eu".into());
@@ -176,7 +179,7 @@ fn residency_keeps_copies_where_node_or_cluster_says_it_is() {
 
 #[test]
 fn selectors_of_cluster_and_node_are_hard_and_say_which_label_is_missing() {
-    let mut stage = Stage::of(1, 1);
+    let mut stage = Harness::of(1, 1);
     stage.add(&[Node::default(), Node::default().label("disk", "ssd")], |options| {
         options.labels.insert("site".into(), "b".into());
     });
@@ -190,7 +193,7 @@ fn selectors_of_cluster_and_node_are_hard_and_say_which_label_is_missing() {
 #[test]
 fn energy_limit_takes_out_nodes_that_draw_more_than_a_copys_part_and_says_the_numbers() {
     let power = |full| Node::default().with(|node| node.power = full);
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     // The nodes draw 25 W per core, 100 W per core and an unknown amount; the fleet totals 500 W.
     stage.add(&[power(Some((10, 100))), power(Some((10, 400))), power(None)], |_| {});
     // 5 % of that is 25 W for half a core, or 50 W per core.
@@ -199,7 +202,7 @@ fn energy_limit_takes_out_nodes_that_draw_more_than_a_copys_part_and_says_the_nu
     let reasons = filters(&stage, "s", DecidedBy::Node);
     assert!(reasons.contains("appEnergyLimit: would draw 25.0 W, may draw 12.5 W"), "{reasons}");
     assert!(reasons.contains("may draw 12.5 W, the node's power is not declared"), "{reasons}");
-    assert!(told(&stage, "s", DecidedBy::Node).contains("appEnergyLimit 5 %: this copy's part"));
+    assert!(intents_text(&stage, "s", DecidedBy::Node).contains("appEnergyLimit 5 %: this copy's part"));
     let plan = stage.plan(&manifest("b", "appEnergyLimit: 1", &[("s", "2", "")]));
     assert_eq!(plan.replicas[0].action, PlanAction::Wait);
     let why = &plan.replicas[0].why;
@@ -209,10 +212,10 @@ fn energy_limit_takes_out_nodes_that_draw_more_than_a_copys_part_and_says_the_nu
 #[test]
 fn delay_of_an_assured_channel_is_a_filter_and_of_a_best_effort_one_a_part_of_the_score() {
     for class in ["ASSURED", "BESTEFFORT"] {
-        let mut stage = Stage::new();
+        let mut stage = Harness::new();
         stage.add(&[Node::default().label("end", "a"), Node::default(), Node::default()], |_| {});
-        stage.distance(id(1, 1), id(1, 2), Some(Micros::from_millis(30)));
-        stage.distance(id(1, 1), id(1, 3), None);
+        stage.set_round_trip(id(1, 1), id(1, 2), Some(Micros::from_millis(30)));
+        stage.set_round_trip(id(1, 1), id(1, 3), None);
         // The node of the service `fixed` has no room for the other service.
         let spec = "placement: {services: {fixed: {nodeSelector: {end: a}}}}";
         let link = channel("free", class, "1M", "10ms");
@@ -238,7 +241,7 @@ fn delay_of_an_assured_channel_is_a_filter_and_of_a_best_effort_one_a_part_of_th
 
 #[test]
 fn bandwidth_of_assured_channels_is_reserved_on_links_and_never_more_than_there_is() {
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     stage.add(&[Node::default().label("kind", "a"), Node::default().label("kind", "b")], |_| {});
     // A pair does not fit on one node; each pair takes 40 of 100 Mbit/s at both ends.
     let pair = |name: &str| {
@@ -267,7 +270,7 @@ fn bandwidth_of_assured_channels_is_reserved_on_links_and_never_more_than_there_
 
 #[test]
 fn link_without_declared_capacity_carries_no_assured_channel_but_one_node_does() {
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     let unknown = Node::default().with(|node| node.traits.link = None);
     stage.add(&[unknown.clone(), unknown], |_| {});
     let link = channel("back", "ASSURED", "1M", "1");
@@ -280,8 +283,8 @@ fn link_without_declared_capacity_carries_no_assured_channel_but_one_node_does()
 }
 
 /// Two clusters, one service bound to each, with an ASSURED channel between.
-fn split(uplinks: [Option<u64>; 2]) -> (Stage, String) {
-    let mut stage = Stage::new();
+fn split(uplinks: [Option<u64>; 2]) -> (Harness, String) {
+    let mut stage = Harness::new();
     for (site, uplink) in ["a", "b"].into_iter().zip(uplinks) {
         stage.add(&[Node::default()], |options| {
             options.labels.insert("site".into(), site.into());
@@ -327,7 +330,7 @@ fn assured_channel_between_clusters_is_reserved_on_both_uplinks_or_refused_with_
 #[test]
 fn profile_of_cost_takes_the_cheaper_cluster_and_of_balanced_may_not() {
     let priced = |cost| Node::default().with(|node| node.traits.cost = Some(cost));
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     stage.add(&[priced(90)], |_| {});
     stage.add(&[priced(20)], |_| {});
     stage.add(&[priced(60)], |_| {});
@@ -339,10 +342,10 @@ fn profile_of_cost_takes_the_cheaper_cluster_and_of_balanced_may_not() {
 #[test]
 fn service_bound_by_an_assured_channel_follows_the_one_that_moves() {
     let at = |place: &str| Node::default().label("position", place);
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     stage.add(&[at("p1"), at("p2"), at("p3")], |_| {});
     for pair in [(1, 2), (1, 3), (2, 3)] {
-        stage.distance(id(1, pair.0), id(1, pair.1), Some(Micros::from_millis(50)));
+        stage.set_round_trip(id(1, pair.0), id(1, pair.1), Some(Micros::from_millis(50)));
     }
     let text = |position: &str| {
         let spec = format!(
@@ -369,7 +372,7 @@ fn service_bound_by_an_assured_channel_follows_the_one_that_moves() {
 
 #[test]
 fn service_bound_by_an_assured_channel_follows_into_another_cluster() {
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     for site in ["a", "b"] {
         stage.add(&[Node::default()], |options| {
             options.labels.insert("site".into(), site.into());
@@ -398,7 +401,7 @@ fn service_bound_by_an_assured_channel_follows_into_another_cluster() {
 #[test]
 fn service_bound_by_a_limit_of_delay_alone_follows_out_of_a_cluster_that_has_become_too_far() {
     for (delay, follows) in [("10ms", true), ("200ms", false)] {
-        let mut stage = Stage::new();
+        let mut stage = Harness::new();
         for site in ["a", "b"] {
             stage.add(&[Node::default()], |options| {
                 options.labels.insert("site".into(), site.into());
@@ -433,7 +436,7 @@ fn infeasible_manifests_say_which_constraint_removes_how_many_nodes_and_what_wou
             .label("topology.kubernetes.io/region", region)
             .with(|node| node.traits.security = security)
     };
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     stage.add(&[node(Some(Level::Low), "eu"), node(None, "eu"), node(Some(Level::Medium), "us")], |_| {});
     let cases = [
         (

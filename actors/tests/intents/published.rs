@@ -5,14 +5,14 @@ use codeco_placement::home::PlanAction;
 use codeco_protocol::demands::Level;
 use serde_json::Value;
 
+use crate::harness::{Harness, Node};
 use crate::samples::{data, fields, manifest, samples};
-use crate::stage::{Node, Stage};
 
-fn fleet() -> Stage {
+fn fleet() -> Harness {
     let node = Node::default().with(|node| {
         (node.traits.security, node.traits.compliance) = (Some(Level::High), Some(Level::High));
     });
-    let mut stage = Stage::new();
+    let mut stage = Harness::new();
     for _ in 0..2 {
         stage.add(&[node.clone(), node.clone()], |_| {});
     }

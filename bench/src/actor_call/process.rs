@@ -32,7 +32,7 @@ pub(crate) struct ProcessOptions {
 
 /// Runs the server or the client. The client exits when its standard input closes.
 pub(crate) fn run_process(options: &ProcessOptions) -> Result<(), Error> {
-    stay_on_one_processor(options.dial.is_some())?;
+    pin_to_one_cpu(options.dial.is_some())?;
     let runtime = match options.workers {
         0 => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
         workers => tokio::runtime::Builder::new_multi_thread()
@@ -58,7 +58,7 @@ pub(crate) fn run_process(options: &ProcessOptions) -> Result<(), Error> {
 
 /// Pins client and server to different CPUs, if there are two. Otherwise they share a CPU in some rounds
 /// only. A call then takes little more than a third of the time, which would make the comparison random.
-fn stay_on_one_processor(calls: bool) -> Result<(), Error> {
+fn pin_to_one_cpu(calls: bool) -> Result<(), Error> {
     let allowed = sched_getaffinity(None)?;
     let allowed: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu)).collect();
     if let [first, second, ..] = allowed[..] {

@@ -1,6 +1,6 @@
 //! Ridge autoregression: the strongest of the simple models.
 
-use codeco_actors::pdlc::outlook::Outlook;
+use codeco_actors::pdlc::input::ForecastInput;
 use codeco_actors::pdlc::{HORIZON, WINDOW};
 use codeco_hub::learner::Example;
 
@@ -13,14 +13,14 @@ pub(crate) struct Ridge {
     weights: [[f64; FEATURES]; HORIZON],
 }
 
-fn features(past: &Outlook) -> [f64; FEATURES] {
+fn features(past: &ForecastInput) -> [f64; FEATURES] {
     let last = past.window[WINDOW - 1];
     std::array::from_fn(|at| if at == FEATURES - 1 { 1.0 } else { f64::from(past.window[at] - last) })
 }
 
 impl Ridge {
     /// Fits on `train`, with the penalty that gives the lowest error on `pick`.
-    pub(crate) fn picked(train: &[Example], pick: &[Example]) -> Self {
+    pub(crate) fn fit_best(train: &[Example], pick: &[Example]) -> Self {
         let fitted = PENALTIES.map(|penalty| {
             let ridge = Self::fit(train, penalty);
             let error: f64 = pick
@@ -58,7 +58,7 @@ impl Ridge {
         Self { weights: sides.map(|side| solve(matrix, side)) }
     }
 
-    pub(crate) fn forecast(&self, past: &Outlook) -> [f32; HORIZON] {
+    pub(crate) fn forecast(&self, past: &ForecastInput) -> [f32; HORIZON] {
         let x = features(past);
         #[allow(clippy::cast_possible_truncation)]
         std::array::from_fn(|h| {
@@ -93,7 +93,7 @@ mod tests {
     fn ridge_finds_the_rule_of_a_series_that_has_one() {
         let value = |step: usize| 0.5 + 0.3 * (step as f32 / 7.0).sin();
         let example = |at: usize| Example {
-            past: Outlook {
+            past: ForecastInput {
                 window: std::array::from_fn(|step| value(at + step)),
                 season: None,
                 mean: 0.5,
@@ -102,7 +102,7 @@ mod tests {
             actual: std::array::from_fn(|step| value(at + WINDOW + step)),
         };
         let all: Vec<Example> = (0..400).map(example).collect();
-        let ridge = Ridge::picked(&all[..200], &all[200..300]);
+        let ridge = Ridge::fit_best(&all[..200], &all[200..300]);
         for example in &all[300..] {
             for (forecast, actual) in ridge.forecast(&example.past).iter().zip(&example.actual) {
                 assert!((forecast - actual).abs() < 0.02, "{forecast} for {actual}");

@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use codeco_simulations::membership::{self, Extent};
+use codeco_simulations::membership::{self, MeasurementPlan};
 
 use super::ours::Ours;
 use super::{Error, Figures, Options, measure};
@@ -25,7 +25,7 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         let probes = probes(&ours, nodes, options.idle_seconds)?;
         drop(ours);
         let (kills, rest) = (options.kills, options.idle_seconds);
-        let extent = Extent { kills, rest, loss: 0, pauses: 0, held: 0, updates: 0 };
+        let extent = MeasurementPlan { kills, rest, loss: 0, pauses: 0, paused_per_second: 0, updates: 0 };
         let simulated = membership::measure(nodes, config, seed, extent);
         let join = membership::join_time(nodes, config, seed).unwrap_or(f64::INFINITY);
         add(&mut report, nodes, (&real, probes), (&simulated, join));
@@ -44,7 +44,7 @@ fn add(
     report: &mut Report,
     nodes: usize,
     (real, probes): (&Figures, f64),
-    (simulated, join): (&membership::Figures, f64),
+    (simulated, join): (&membership::MembershipStats, f64),
 ) {
     let worst = |times: &[f64]| times.iter().copied().fold(f64::NEG_INFINITY, f64::max);
     let samples = |who: &str, metric, unit, value| Samples {

@@ -20,7 +20,7 @@ use codeco_membership::RingConfig;
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 use crate::usage::usage;
-use net::Broken;
+use net::PacketLoss;
 
 use ours::Ours;
 use serf::Serf;
@@ -86,7 +86,7 @@ impl Options {
 
 /// The state that one member reports for another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum What {
+enum PeerState {
     Alive,
     Dead,
 }
@@ -97,7 +97,7 @@ struct Event {
     at: SystemTime,
     observer: usize,
     about: usize,
-    what: What,
+    state: PeerState,
 }
 
 /// One side of the comparison: members 0 to n − 1.
@@ -107,7 +107,7 @@ trait Side {
     fn kill(&mut self, at: usize) -> Result<(), Error>;
     fn pids(&self) -> Vec<u32>;
     /// Waits until all members have finished starting.
-    fn await_rest(&mut self) -> Result<(), Error>;
+    fn await_started(&mut self) -> Result<(), Error>;
     /// Returns the events since the last call.
     fn events(&mut self) -> Result<Vec<Event>, Error>;
     /// Returns firewall rules that separate the first half of the members from the second.
@@ -121,7 +121,7 @@ struct Figures {
     ready: f64,
     detection: Vec<f64>,
     bytes: f64,
-    processor: f64,
+    cpu: f64,
     memory: Vec<f64>,
     false_deaths: f64,
     under_loss: f64,
@@ -172,7 +172,7 @@ fn measure(
     let began = Instant::now();
     let mut figures = Figures { join: join(side, nodes)?, ..Figures::default() };
     progress(side, nodes, &format!("all see all after {:.2} s", figures.join));
-    side.await_rest()?;
+    side.await_started()?;
     figures.ready = began.elapsed().as_secs_f64();
     std::thread::sleep(SETTLE);
     figures.false_deaths += deaths(side)?;
@@ -186,14 +186,14 @@ fn measure(
     progress(side, nodes, &format!("{} kills noticed", options.kills));
     if stressed {
         figures.under_loss = {
-            let _loss = Broken::by(&["numgen random mod 10 == 0".to_owned()])?;
-            quiet(side, options.stress_seconds)?
+            let _loss = PacketLoss::matching(&["numgen random mod 10 == 0".to_owned()])?;
+            count_false_deaths(side, options.stress_seconds)?
         };
         std::thread::sleep(SETTLE);
         deaths(side)?;
         figures.under_load = {
             let _load = Load::twice();
-            quiet(side, options.stress_seconds)?
+            count_false_deaths(side, options.stress_seconds)?
         };
         progress(side, nodes, "loss and overload over");
     }
@@ -211,7 +211,7 @@ fn join(side: &mut dyn Side, nodes: usize) -> Result<f64, Error> {
     }
     let began = SystemTime::now();
     let wanted = (0..nodes).flat_map(|a| (0..nodes).map(move |b| (a, b))).filter(|(a, b)| a != b).collect();
-    Ok(await_all(side, What::Alive, wanted, began, &mut 0.0)?.last)
+    Ok(await_all(side, PeerState::Alive, wanted, began, &mut 0.0)?.last)
 }
 
 /// Kills a member and restarts it. Returns the seconds until all others had declared it dead.
@@ -220,18 +220,18 @@ fn detection(side: &mut dyn Side, nodes: usize, victim: usize, wrong: &mut f64) 
     let began = SystemTime::now();
     side.kill(victim)?;
     let others = || (0..nodes).filter(|at| *at != victim);
-    let told = await_all(side, What::Dead, others().map(|at| (at, victim)).collect(), began, wrong)?;
-    let Told { first, half, last, by } = told;
+    let times = await_all(side, PeerState::Dead, others().map(|at| (at, victim)).collect(), began, wrong)?;
+    let SpreadTimes { first, half, last, by } = times;
     progress(side, nodes, &format!("{victim} is dead after {first:.2} s, {half:.2} s, {last:.2} s by {by}"));
     side.start(victim)?;
     let both = others().flat_map(|at| [(at, victim), (victim, at)]).collect();
-    await_all(side, What::Alive, both, SystemTime::now(), wrong)?;
+    await_all(side, PeerState::Alive, both, SystemTime::now(), wrong)?;
     Ok(last)
 }
 
 /// Seconds until the first, half and the last of the observers reported a change. `by` is the last observer.
 #[derive(Debug, Default)]
-struct Told {
+struct SpreadTimes {
     first: f64,
     half: f64,
     last: f64,
@@ -242,20 +242,21 @@ struct Told {
 /// since `began`. Death reports about other members are counted in `wrong`.
 fn await_all(
     side: &mut dyn Side,
-    what: What,
+    what: PeerState,
     mut wanted: BTreeSet<(usize, usize)>,
     began: SystemTime,
     wrong: &mut f64,
-) -> Result<Told, Error> {
+) -> Result<SpreadTimes, Error> {
     let deadline = Instant::now() + DEADLINE;
     let expected: BTreeSet<usize> = wanted.iter().map(|(_, about)| *about).collect();
-    let mut told = Vec::new();
+    let mut reports = Vec::new();
     while !wanted.is_empty() {
         for event in side.events()? {
-            if event.what == what && wanted.remove(&(event.observer, event.about)) {
-                told.push((event.at.duration_since(began).unwrap_or_default().as_secs_f64(), event.observer));
+            if event.state == what && wanted.remove(&(event.observer, event.about)) {
+                reports
+                    .push((event.at.duration_since(began).unwrap_or_default().as_secs_f64(), event.observer));
             }
-            if event.what == What::Dead && !expected.contains(&event.about) {
+            if event.state == PeerState::Dead && !expected.contains(&event.about) {
                 let (who, whom) = (event.observer, event.about);
                 eprintln!("{}: member {who} wrongly calls {whom} dead", side.name());
                 *wrong += 1.0;
@@ -270,15 +271,17 @@ fn await_all(
         }
         std::thread::sleep(PAUSE);
     }
-    told.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let (Some(first), Some(last)) = (told.first(), told.last()) else { return Ok(Told::default()) };
-    Ok(Told { first: first.0, half: told[told.len() / 2].0, last: last.0, by: last.1 })
+    reports.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let (Some(first), Some(last)) = (reports.first(), reports.last()) else {
+        return Ok(SpreadTimes::default());
+    };
+    Ok(SpreadTimes { first: first.0, half: reports[reports.len() / 2].0, last: last.0, by: last.1 })
 }
 
 /// Counts the death reports since the last poll.
 fn deaths(side: &mut dyn Side) -> Result<f64, Error> {
     let events = side.events()?;
-    let dead = events.iter().filter(|event| event.what == What::Dead);
+    let dead = events.iter().filter(|event| event.state == PeerState::Dead);
     for Event { observer, about, .. } in dead.clone() {
         eprintln!("{}: member {observer} calls {about} dead while nobody is", side.name());
     }
@@ -286,7 +289,7 @@ fn deaths(side: &mut dyn Side) -> Result<f64, Error> {
 }
 
 /// Counts the false death reports during `seconds` in which no member is killed.
-fn quiet(side: &mut dyn Side, seconds: u64) -> Result<f64, Error> {
+fn count_false_deaths(side: &mut dyn Side, seconds: u64) -> Result<f64, Error> {
     deaths(side)?;
     std::thread::sleep(Duration::from_secs(seconds));
     deaths(side)
@@ -302,7 +305,7 @@ fn idle(side: &mut dyn Side, nodes: usize, options: &Options, figures: &mut Figu
     std::thread::sleep(Duration::from_secs(options.idle_seconds));
     let (seconds, each) = (began.elapsed().as_secs_f64(), nodes as f64);
     figures.bytes = (net::bytes_sent()? - bytes) as f64 / seconds / each;
-    figures.processor = (processor(&pids)? - used) / seconds / each * 100.0;
+    figures.cpu = (processor(&pids)? - used) / seconds / each * 100.0;
     for pid in pids {
         figures.memory.push(usage(pid)?.memory);
     }
@@ -346,11 +349,11 @@ fn partition(side: &mut dyn Side, nodes: usize) -> Result<(f64, f64), Error> {
         .flat_map(|a| (0..nodes).map(move |b| (a, b)))
         .filter(|(a, b)| (*a < nodes / 2) != (*b < nodes / 2))
         .collect();
-    let cut = Broken::by(&side.cut_in_half())?;
-    let known = await_all(side, What::Dead, across.clone(), SystemTime::now(), &mut 0.0)?.last;
+    let cut = PacketLoss::matching(&side.cut_in_half())?;
+    let known = await_all(side, PeerState::Dead, across.clone(), SystemTime::now(), &mut 0.0)?.last;
     progress(side, nodes, &format!("both halves know after {known:.1} s"));
     drop(cut);
-    let healed = await_all(side, What::Alive, across, SystemTime::now(), &mut 0.0)?.last;
+    let healed = await_all(side, PeerState::Alive, across, SystemTime::now(), &mut 0.0)?.last;
     progress(side, nodes, &format!("healed after {healed:.1} s"));
     Ok((known, healed))
 }
@@ -376,7 +379,7 @@ fn add(report: &mut Report, nodes: usize, stressed: bool, ours: &Figures, theirs
     pair("join, all see all", "s", |figures| vec![figures.join], 1.0);
     pair("kill, all know", "s", |figures| figures.detection.clone(), 3.0);
     pair("idle traffic", "B/s", |figures| vec![figures.bytes], 1_100.0);
-    pair("idle processor", "% of a core", |figures| vec![figures.processor], 0.1);
+    pair("idle processor", "% of a core", |figures| vec![figures.cpu], 0.1);
     pair("resident memory", "MiB", |figures| figures.memory.clone(), 12.0);
     // Ready means that the agent has a lead and a lease; serf has no equivalent.
     report.add(&samples("codeco", "start, all ready", "s", vec![ours.ready]));

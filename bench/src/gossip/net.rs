@@ -54,20 +54,20 @@ fn run(program: &str, arguments: &[&str]) -> Result<(), Error> {
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(format!("{program} {}: {}", arguments.join(" "), said.trim()).into())
+    let printed = String::from_utf8_lossy(&output.stderr);
+    Err(format!("{program} {}: {}", arguments.join(" "), printed.trim()).into())
 }
 
 /// Firewall mark of packets to drop.
 const LOST: u32 = 7;
 
 /// Drops packets for as long as this value lives.
-pub(super) struct Broken;
+pub(super) struct PacketLoss;
 
-impl Broken {
+impl PacketLoss {
     /// Marks outgoing packets that match `rules`, and drops them on input. Dropping them on output would
     /// return an error to the sender, which real packet loss does not.
-    pub(super) fn by(rules: &[String]) -> Result<Self, Error> {
+    pub(super) fn matching(rules: &[String]) -> Result<Self, Error> {
         let marks: Vec<String> = rules.iter().map(|rule| format!("{rule} meta mark set {LOST}")).collect();
         let table = format!(
             "table inet bench {{\n chain out {{\n  type filter hook output priority 0;\n  {}\n }}\n chain in \
@@ -87,7 +87,7 @@ impl Broken {
     }
 }
 
-impl Drop for Broken {
+impl Drop for PacketLoss {
     fn drop(&mut self) {
         if let Err(error) = run("nft", &["delete", "table", "inet", "bench"]) {
             eprintln!("codeco-bench: {error}");

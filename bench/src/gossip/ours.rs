@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use codeco_console::local::{LocalFleet, LocalOptions, RuntimeKind};
 
-use super::{Error, Event, Side, What};
+use super::{Error, Event, PeerState, Side};
 use crate::CODECO;
 
 /// One cluster of our agents.
@@ -82,12 +82,12 @@ impl Ours {
         let (_, rest) = line.split_once(": member peer=")?;
         let (peer, liveness) = rest.split_once(" liveness=")?;
         let what = match liveness.split_whitespace().next()? {
-            "Dead" => What::Dead,
-            "Alive" => What::Alive,
+            "Dead" => PeerState::Dead,
+            "Alive" => PeerState::Alive,
             _ => return None,
         };
         let about = *self.members.get(peer.rsplit('/').next()?)?;
-        Some(Event { at: time_of(line)?, observer, about, what })
+        Some(Event { at: time_of(line)?, observer, about, state: what })
     }
 }
 
@@ -131,7 +131,7 @@ impl Side for Ours {
         self.fleet.agents().iter().filter_map(codeco_console::local::LocalAgent::pid).collect()
     }
 
-    fn await_rest(&mut self) -> Result<(), Error> {
+    fn await_started(&mut self) -> Result<(), Error> {
         (0..self.logs.len()).try_for_each(|at| Ok(self.fleet.wait_agent(at)?))
     }
 

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Instant, SystemTime};
 
-use super::{DEADLINE, Error, Event, PAUSE, Side, What};
+use super::{DEADLINE, Error, Event, PAUSE, PeerState, Side};
 
 /// User id of the second half of the agents, so that firewall rules can distinguish the halves.
 const OTHER_USER: u32 = 65_534;
@@ -17,15 +17,15 @@ const FIRST_PORT: usize = 20_000;
 pub(super) struct Serf {
     agents: Vec<Option<Child>>,
     events: Receiver<Event>,
-    tell: Sender<Event>,
+    sender: Sender<Event>,
     /// Index of the first agent that runs as `OTHER_USER`.
     half: usize,
 }
 
 impl Serf {
     pub(super) fn new(nodes: usize) -> Self {
-        let (tell, events) = channel();
-        Self { agents: (0..nodes).map(|_| None).collect(), events, tell, half: nodes / 2 }
+        let (sender, events) = channel();
+        Self { agents: (0..nodes).map(|_| None).collect(), events, sender, half: nodes / 2 }
     }
 }
 
@@ -47,12 +47,12 @@ fn await_listening(port: usize) -> Result<(), Error> {
 }
 
 /// Parses the state and member index from a line such as `EventMemberFailed: m7 127.0.0.1`.
-fn read(line: &str) -> Option<(What, usize)> {
+fn read(line: &str) -> Option<(PeerState, usize)> {
     let (_, event) = line.split_once("serf: EventMember")?;
     let (kind, rest) = event.split_once(": ")?;
     let what = match kind {
-        "Failed" => What::Dead,
-        "Join" => What::Alive,
+        "Failed" => PeerState::Dead,
+        "Join" => PeerState::Alive,
         _ => return None,
     };
     Some((what, rest.split_whitespace().next()?.strip_prefix('m')?.parse().ok()?))
@@ -83,12 +83,12 @@ impl Side for Serf {
         }
         let mut child = command.spawn().map_err(|e| format!("serf: {e}"))?;
         let stdout = child.stdout.take().ok_or("serf has no output")?;
-        let tell = self.tell.clone();
+        let sender = self.sender.clone();
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 let now = SystemTime::now();
                 if let Some((what, about)) = read(&line)
-                    && tell.send(Event { at: now, observer: at, about, what }).is_err()
+                    && sender.send(Event { at: now, observer: at, about, state: what }).is_err()
                 {
                     return;
                 }
@@ -113,7 +113,7 @@ impl Side for Serf {
         self.agents.iter().flatten().map(Child::id).collect()
     }
 
-    fn await_rest(&mut self) -> Result<(), Error> {
+    fn await_started(&mut self) -> Result<(), Error> {
         Ok(())
     }
 
@@ -155,8 +155,8 @@ mod tests {
     #[test]
     fn events_of_serf_are_read_from_its_log() {
         let failed = "    2026/11/24 13:00:00 [INFO] serf: EventMemberFailed: m7 127.0.0.1";
-        assert_eq!(read(failed), Some((What::Dead, 7)));
-        assert_eq!(read("[INFO] serf: EventMemberJoin: m12 127.0.0.1"), Some((What::Alive, 12)));
+        assert_eq!(read(failed), Some((PeerState::Dead, 7)));
+        assert_eq!(read("[INFO] serf: EventMemberJoin: m12 127.0.0.1"), Some((PeerState::Alive, 12)));
         assert_eq!(read("[INFO] serf: EventMemberLeave: m12 127.0.0.1"), None);
         assert_eq!(read("[INFO] agent: Received event: member-failed"), None);
     }

@@ -1,7 +1,7 @@
 //! `gossip --simulated`: runs only the membership core, in one thread and virtual time. This allows far
 //! larger clusters than one machine can run as processes.
 
-use codeco_simulations::membership::{Extent, Figures, measure};
+use codeco_simulations::membership::{MeasurementPlan, MembershipStats, measure};
 
 use super::{Error, Options};
 use crate::bars::Bars;
@@ -31,7 +31,7 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         add(&mut report, &figures);
         all.push(figures);
     }
-    let mut slope = |metric, of: fn(&Figures) -> f64, allowed: f64| {
+    let mut slope = |metric, of: fn(&MembershipStats) -> f64, allowed: f64| {
         let points: Vec<(f64, f64)> = all.iter().map(|figures| (figures.nodes as f64, of(figures))).collect();
         let Some(slope) = log_log_slope(&points) else { return };
         let case = "simulated, all sizes".to_owned();
@@ -45,30 +45,30 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
 
 /// Scales the work down so that a run takes minutes. Each vote goes to every member, so events that trigger
 /// votes cost more in larger clusters. A single kill still yields one sample per surviving member.
-fn extent(options: &Options, nodes: usize) -> Extent {
+fn extent(options: &Options, nodes: usize) -> MeasurementPlan {
     let (kills, seconds) = (options.kills, options.stress_seconds);
     let fewer = (nodes / FULL).max(1);
-    Extent {
+    MeasurementPlan {
         kills: (kills / fewer).clamp(kills.min(KILLS_MIN), kills),
         rest: options.idle_seconds,
         loss: (seconds / fewer as u64).max(1),
         pauses: (seconds / (fewer * fewer) as u64).max(1),
-        held: nodes.div_ceil(HELD_SHARE).min(HELD_MAX),
+        paused_per_second: nodes.div_ceil(HELD_SHARE).min(HELD_MAX),
         updates: UPDATES,
     }
 }
 
 /// The 99th percentile; infinite if a change never arrived.
 fn p99(times: &[f64]) -> f64 {
-    Figures::quantile(times, 0.99).unwrap_or(f64::INFINITY)
+    MembershipStats::quantile(times, 0.99).unwrap_or(f64::INFINITY)
 }
 
-fn add(report: &mut Report, figures: &Figures) {
+fn add(report: &mut Report, figures: &MembershipStats) {
     let case = format!("simulated × {}", figures.nodes);
     let samples = |metric, unit, values| Samples { case: case.clone(), metric, unit, values };
     report.add(&samples("kill, all know", "s", figures.kills.clone()));
     report.against(&samples("kill, all know, p99", "s", vec![p99(&figures.kills)]), "allowed: 3 s", 3.0);
-    let p50 = |times| Figures::quantile(times, 0.5).unwrap_or(f64::INFINITY);
+    let p50 = |times| MembershipStats::quantile(times, 0.5).unwrap_or(f64::INFINITY);
     report.add(&samples("kill, each knows, p50", "s", vec![p50(&figures.kills_each)]));
     report.add(&samples("kill, each knows, p99", "s", vec![p99(&figures.kills_each)]));
     report.add(&samples("restart, all know", "s", figures.restarts.clone()));

@@ -43,14 +43,14 @@ impl Judge {
         let path = self.folder.path().join("new");
         write_assignment(&path, assignment)?;
         let output = Command::new("python3").arg(&self.program).args(&instance.paths).arg(&path).output()?;
-        let told = String::from_utf8_lossy(&output.stdout).into_owned();
-        let cost = told.split_whitespace().skip_while(|word| *word != "cost").nth(1);
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let cost = stdout.split_whitespace().skip_while(|word| *word != "cost").nth(1);
         match cost.and_then(|cost| cost.parse().ok()) {
             Some(cost) if output.status.success() => Ok(cost),
             _ => {
                 let error = String::from_utf8_lossy(&output.stderr);
                 let (name, program) = (&instance.name, self.program.display());
-                Err(format!("{name}: {program} says: {} {}", told.trim(), error.trim()).into())
+                Err(format!("{name}: {program} says: {} {}", stdout.trim(), error.trim()).into())
             }
         }
     }

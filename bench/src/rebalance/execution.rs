@@ -6,13 +6,13 @@ use super::Error;
 
 /// Number of intermediate placements that are checked against all rules, not only capacity. Each check takes
 /// milliseconds.
-const JUDGED: usize = 50;
+const FULL_CHECKS: usize = 50;
 
 /// Returns the placement after the moves.
 ///
 /// # Errors
 /// If a move's target has no room at that point, or a rule is broken.
-pub(super) fn carried_out(problem: &Problem, before: &[u32], moves: &[Move]) -> Result<Vec<u32>, Error> {
+pub(super) fn execute_moves(problem: &Problem, before: &[u32], moves: &[Move]) -> Result<Vec<u32>, Error> {
     let mut now = before.to_vec();
     let mut used: Vec<Vec<u64>> = problem.nodes.iter().map(|node| vec![0; node.capacity.len()]).collect();
     for (replica, node) in problem.replicas.iter().zip(before) {
@@ -33,7 +33,7 @@ pub(super) fn carried_out(problem: &Problem, before: &[u32], moves: &[Move]) -> 
             *used -= u64::from(*amount);
         }
         *at = step.to;
-        if number % (moves.len() / JUDGED).max(1) == 0 {
+        if number % (moves.len() / FULL_CHECKS).max(1) == 0 {
             check(problem, before, &now)?;
         }
     }

@@ -7,7 +7,7 @@ use codeco_solver::{Problem, check, repair};
 use codeco_workloads::rebalance::Fleet;
 use fastrand::Rng;
 
-use super::{Error, Options, now, searched};
+use super::{Error, Options, now, run_search};
 use crate::report::{Report, Samples};
 
 /// Adds the node loss rows to the report, with one sample per fleet.
@@ -19,7 +19,7 @@ pub(super) fn add(report: &mut Report, fleets: &[Fleet], options: &Options, seed
         let (mut times, mut left, mut others) = (Vec::new(), 0, 0);
         let mut first = None;
         for _ in 0..options.losses {
-            let lost = lost(fleet, options.lost, &mut rng);
+            let lost = pick_lost_nodes(fleet, options.lost, &mut rng);
             let began = now();
             let moves = repair(&fleet.problem, &fleet.placement, &lost);
             times.push((now() - began).as_secs_f64() * 1e3);
@@ -40,7 +40,7 @@ pub(super) fn add(report: &mut Report, fleets: &[Fleet], options: &Options, seed
         rows[3].push(others as f64 / f64::from(options.losses));
         if let Some((lost, placement)) = first {
             let without = Fleet { problem: without(&fleet.problem, &lost), placement };
-            let full = searched(&without, options.full, seed)?;
+            let full = run_search(&without, options.full, seed)?;
             rows[4].push(100.0 * (full.before as f64 / full.best as f64 - 1.0));
         }
     }
@@ -63,7 +63,7 @@ pub(super) fn add(report: &mut Report, fleets: &[Fleet], options: &Options, seed
 }
 
 /// Picks random nodes that together run at least `replicas` replicas.
-fn lost(fleet: &Fleet, replicas: usize, rng: &mut Rng) -> Vec<u32> {
+fn pick_lost_nodes(fleet: &Fleet, replicas: usize, rng: &mut Rng) -> Vec<u32> {
     let mut runs = vec![0; fleet.problem.nodes.len()];
     for node in &fleet.placement {
         runs[*node as usize] += 1;

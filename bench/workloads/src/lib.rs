@@ -1,4 +1,5 @@
-//! Workloads of the benchmarks, and the policies of other schedulers that ours is compared with. No product code uses them.
+//! Workloads of the benchmarks, and the policies of other schedulers that ours is compared with. No product
+//! code uses them.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod churn;

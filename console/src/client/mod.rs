@@ -8,16 +8,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use codeco_hub::api::{
-    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest, Forgotten,
-    LostView, NewApiToken, PanicRequest, RebalanceView, RestartRequest, RevokeRequest, TailQuery,
-    TokenRequest, UpkeepRequest, VersionView,
+    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest,
+    ForgetResponse, LostView, MaintenanceRequest, NewApiToken, PanicRequest, RebalanceView, RestartRequest,
+    RevokeRequest, TailQuery, TokenRequest, VersionView,
 };
 use codeco_hub::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
 use codeco_protocol::api::{
     CaView, DoctorView, ErrorBody, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
-use codeco_transport::identity::Expected;
+use codeco_transport::identity::ExpectedPeer;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::Agent;
@@ -38,16 +38,16 @@ const ANSWER_BYTES_MAX: u64 = 16 << 20;
 /// API client for the hub of one context. Falls back to the context's other members.
 pub(crate) struct Client {
     /// The hub, then the other members of the context.
-    places: Vec<Place>,
+    endpoints: Vec<ApiEndpoint>,
     /// Index of the endpoint that answered last. It is tried first, so that later calls do not wait for the
     /// same unreachable endpoint again.
-    last: AtomicUsize,
+    last_endpoint: AtomicUsize,
     context: String,
     authorization: HeaderValue,
 }
 
 /// The API endpoint of one member.
-struct Place {
+struct ApiEndpoint {
     agent: Agent,
     server: String,
     /// Counts writes. Incremented before any byte of a request is sent.
@@ -70,7 +70,7 @@ impl Client {
             tls::client_config(&context.ca, expected)
                 .map_err(|e| broken(format!("its ca is not usable: {e}")))
         };
-        let (hub, member) = (tls(Expected::Hub)?, tls(Expected::Any)?);
+        let (hub, member) = (tls(ExpectedPeer::Hub)?, tls(ExpectedPeer::Any)?);
         let mut authorization = HeaderValue::from_str(&format!("Bearer {}", context.token))
             .map_err(|_| broken("its token has characters that no token has".to_owned()))?;
         authorization.set_sensitive(true);
@@ -92,9 +92,14 @@ impl Client {
             let connector =
                 ().chain(TcpConnector::default()).chain(tls::HubTls(tls.clone(), Arc::clone(&writes)));
             let agent = Agent::with_parts(config, connector, DefaultResolver::default());
-            places.push(Place { agent, writes, server: server.trim_end_matches('/').to_owned() });
+            places.push(ApiEndpoint { agent, writes, server: server.trim_end_matches('/').to_owned() });
         }
-        Ok(Self { places, last: AtomicUsize::new(0), context: context.name.clone(), authorization })
+        Ok(Self {
+            endpoints: places,
+            last_endpoint: AtomicUsize::new(0),
+            context: context.name.clone(),
+            authorization,
+        })
     }
 
     /// Lists a resource; `path` is `apps`, `nodes`, …
@@ -135,7 +140,7 @@ impl Client {
     }
 
     /// Cordons, drains or uncordons the node or cluster at `path`.
-    pub(crate) fn upkeep(&self, path: &str, request: UpkeepRequest) -> Result<(), Failure> {
+    pub(crate) fn set_maintenance(&self, path: &str, request: MaintenanceRequest) -> Result<(), Failure> {
         self.call(&Method::POST, path, &to_json(&request), None).map(drop)
     }
 
@@ -155,10 +160,15 @@ impl Client {
         let Err(refusal) = self.call(&Method::DELETE, &path, &[], None) else { return Ok(()) };
         // The refusal names the home's API address. Send the token there only if the context lists that
         // address too.
-        let is_named = |place: &&Place| refusal.body.message.contains(&format!(" {};", place.server));
-        match self.places.iter().find(is_named).filter(|_| refusal.body.code == codes::APP_ELSEWHERE.word()) {
+        let is_named = |place: &&ApiEndpoint| refusal.body.message.contains(&format!(" {};", place.server));
+        match self
+            .endpoints
+            .iter()
+            .find(is_named)
+            .filter(|_| refusal.body.code == codes::APP_ELSEWHERE.as_str())
+        {
             Some(home) => match self.call_at(home, &Method::DELETE, &path, &[], None) {
-                Err(error) if error.body.code == codes::UNREACHABLE.word() => Err(refusal),
+                Err(error) if error.body.code == codes::UNREACHABLE.as_str() => Err(refusal),
                 answer => answer.map(drop),
             },
             None => Err(refusal),
@@ -207,7 +217,7 @@ impl Client {
     }
 
     /// Removes a cluster permanently.
-    pub(crate) fn forget_cluster(&self, cluster: &ClusterName) -> Result<Forgotten, Failure> {
+    pub(crate) fn forget_cluster(&self, cluster: &ClusterName) -> Result<ForgetResponse, Failure> {
         self.json(&Method::POST, &format!("clusters/{cluster}/forget"), &[], None)
     }
 
@@ -242,14 +252,14 @@ impl Client {
         cluster: &ClusterName,
         node: &NodeName,
         force: bool,
-    ) -> Result<Forgotten, Failure> {
+    ) -> Result<ForgetResponse, Failure> {
         let body = to_json(&ForgetRequest { force });
         self.json(&Method::POST, &format!("nodes/{cluster}/{node}/forget"), &body, None)
     }
 
     /// Returns the URL of the current endpoint.
     pub(crate) fn server(&self) -> &str {
-        &self.place().server
+        &self.current_endpoint().server
     }
 
     /// Makes an actor panic.
@@ -285,8 +295,9 @@ impl Client {
         file: Option<&str>,
     ) -> Result<T, Failure> {
         let answer = self.call(method, path, body, file)?;
-        serde_json::from_slice(&answer)
-            .map_err(|e| self.strange(self.place(), &format!("its answer to {path} is wrong: {e}")))
+        serde_json::from_slice(&answer).map_err(|e| {
+            self.unexpected_response(self.current_endpoint(), &format!("its answer to {path} is wrong: {e}"))
+        })
     }
 
     pub(crate) fn call(
@@ -296,13 +307,13 @@ impl Client {
         body: &[u8],
         file: Option<&str>,
     ) -> Result<Vec<u8>, Failure> {
-        let first = self.last.load(Ordering::Relaxed);
+        let first = self.last_endpoint.load(Ordering::Relaxed);
         let mut failure = None;
-        for at in (0..self.places.len()).map(|step| (first + step) % self.places.len()) {
-            let place = &self.places[at];
+        for at in (0..self.endpoints.len()).map(|step| (first + step) % self.endpoints.len()) {
+            let place = &self.endpoints[at];
             let writes = place.writes.load(Ordering::Relaxed);
             match self.call_at(place, method, path, body, file) {
-                Err(error) if error.body.code == codes::UNREACHABLE.word() => {
+                Err(error) if error.body.code == codes::UNREACHABLE.as_str() => {
                     // A request that was sent may have been executed. Sending it to another member could
                     // execute it twice.
                     if *method != Method::GET && place.writes.load(Ordering::Relaxed) != writes {
@@ -313,22 +324,23 @@ impl Client {
                     failure.get_or_insert(error);
                 }
                 answer => {
-                    if self.last.swap(at, Ordering::Relaxed) != at {
+                    if self.last_endpoint.swap(at, Ordering::Relaxed) != at {
                         eprintln!(
                             "the hub of context {:?} cannot be reached: {} answers",
-                            self.context, self.places[at].server
+                            self.context, self.endpoints[at].server
                         );
                     }
                     return answer;
                 }
             }
         }
-        Err(failure.unwrap_or_else(|| self.strange(&self.places[0], "the context names no member")))
+        Err(failure
+            .unwrap_or_else(|| self.unexpected_response(&self.endpoints[0], "the context names no member")))
     }
 
     fn call_at(
         &self,
-        place: &Place,
+        place: &ApiEndpoint,
         method: &Method,
         path: &str,
         body: &[u8],
@@ -340,51 +352,50 @@ impl Client {
         if let Some(file) = file.and_then(|name| HeaderValue::from_bytes(name.as_bytes()).ok()) {
             request = request.header(FILE_NAME_HEADER, file);
         }
-        let bad = |e: ureq::http::Error| self.strange(place, &format!("{path} is no path: {e}"));
+        let bad = |e: ureq::http::Error| self.unexpected_response(place, &format!("{path} is no path: {e}"));
         let sent = if *method == Method::POST {
             place.agent.run(request.body(body).map_err(bad)?)
         } else {
             place.agent.run(request.body(()).map_err(bad)?)
         };
-        self.read(place, sent.map_err(|error| self.failed(place, &error))?)
+        self.read(place, sent.map_err(|error| self.transport_failure(place, &error))?)
     }
 
-    fn read(&self, place: &Place, mut response: Response<ureq::Body>) -> Result<Vec<u8>, Failure> {
+    fn read(&self, place: &ApiEndpoint, mut response: Response<ureq::Body>) -> Result<Vec<u8>, Failure> {
         let status = response.status().as_u16();
         let reader = response.body_mut().with_config().limit(ANSWER_BYTES_MAX);
-        let bytes = reader.read_to_vec().map_err(|error| self.failed(place, &error))?;
+        let bytes = reader.read_to_vec().map_err(|error| self.transport_failure(place, &error))?;
         if response.status().is_success() {
             return Ok(bytes);
         }
         match serde_json::from_slice::<ErrorBody>(&bytes) {
-            Ok(body) => Err(Failure::answered(status, body)),
-            Err(_) => {
-                Err(self.strange(place, &format!("it answered with status {status} and no explanation")))
-            }
+            Ok(body) => Err(Failure::from_response(status, body)),
+            Err(_) => Err(self
+                .unexpected_response(place, &format!("it answered with status {status} and no explanation"))),
         }
     }
 
     /// Builds the error for a response that a hub would not give.
-    fn strange(&self, place: &Place, what: &str) -> Failure {
+    fn unexpected_response(&self, place: &ApiEndpoint, what: &str) -> Failure {
         Failure::new(
             ExitClass::Error,
             codes::STRANGE_ANSWER,
-            format!("{} at {}: {what}", self.whose(), place.server),
+            format!("{} at {}: {what}", self.hub_description(), place.server),
         )
         .next("compare the versions of both sides: `codeco version`")
     }
 
     /// Returns the endpoint that answered last.
-    fn place(&self) -> &Place {
-        &self.places[self.last.load(Ordering::Relaxed)]
+    fn current_endpoint(&self) -> &ApiEndpoint {
+        &self.endpoints[self.last_endpoint.load(Ordering::Relaxed)]
     }
 
-    fn whose(&self) -> String {
+    fn hub_description(&self) -> String {
         format!("the hub of context {:?}", self.context)
     }
 
-    fn failed(&self, place: &Place, error: &ureq::Error) -> Failure {
-        let (whose, server) = (self.whose(), &place.server);
+    fn transport_failure(&self, place: &ApiEndpoint, error: &ureq::Error) -> Failure {
+        let (whose, server) = (self.hub_description(), &place.server);
         if let Some(tls) = tls_error(error) {
             let message = format!("whoever answers at {server} is not {whose}: {tls}");
             return Failure::new(ExitClass::Unreachable, codes::WRONG_SERVER, message).next(
@@ -401,7 +412,7 @@ impl Client {
                 format!("the answer of {server} is larger than {max} bytes"),
             ),
             other => {
-                let message = format!("cannot reach {whose} at {server}: {}", plain(other));
+                let message = format!("cannot reach {whose} at {server}: {}", describe_error(other));
                 (ExitClass::Unreachable, codes::UNREACHABLE, message)
             }
         };
@@ -412,7 +423,7 @@ impl Client {
     }
 }
 
-fn plain(error: &ureq::Error) -> String {
+fn describe_error(error: &ureq::Error) -> String {
     match error {
         ureq::Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             "nobody listens there (connection refused)".to_owned()

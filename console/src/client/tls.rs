@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use codeco_transport::identity::{Expected, KeyHash, TrustClock, pinned_client_config};
+use codeco_transport::identity::{ExpectedPeer, KeyHash, TrustClock, pinned_client_config};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -18,7 +18,7 @@ use ureq::unversioned::transport::{
 
 /// Builds a TLS 1.3 configuration that accepts only an `expected` member certified by one of the authorities
 /// in `ca_pem`.
-pub(crate) fn client_config(ca_pem: &str, expected: Expected) -> Result<Arc<ClientConfig>, String> {
+pub(crate) fn client_config(ca_pem: &str, expected: ExpectedPeer) -> Result<Arc<ClientConfig>, String> {
     let mut pins = Vec::new();
     for ca in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
         let ca = ca.map_err(|e| e.to_string())?;
@@ -46,8 +46,8 @@ impl<In: Transport> Connector<In> for HubTls {
     ) -> Result<Option<HubTransport>, Error> {
         let Some(transport) = chained else { return Ok(None) };
         // The verifier ignores the host name, and none is sent.
-        let nobody = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::UNSPECIFIED).into());
-        let mut connection = ClientConnection::new(self.0.clone(), nobody)?;
+        let no_name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::UNSPECIFIED).into());
+        let mut connection = ClientConnection::new(self.0.clone(), no_name)?;
         let mut socket = TransportAdapter::new(transport.boxed(), details.current_time.clone());
         socket.set_timeout(details.timeout);
         while connection.is_handshaking() {

@@ -6,10 +6,10 @@ use clap::Args;
 use codeco_hub::fleet::Applied;
 use codeco_protocol::api::{CodecoApp, codes};
 
-use super::manifests::{read_all, text_of};
+use super::manifests::{read_all, to_yaml};
 use super::waiting::{WaitArgs, Waiter};
 use crate::failure::Failure;
-use crate::object::checked;
+use crate::object::parse_arg;
 use crate::session::Session;
 
 /// Arguments of `apply`.
@@ -40,11 +40,11 @@ pub(super) fn apply_all(
     let waiter = Waiter::new(&client, wait);
     let mut all = Vec::new();
     for app in apps {
-        let (name, text) = (&app.metadata.name, text_of(app)?);
+        let (name, text) = (&app.metadata.name, to_yaml(app)?);
         let apply = || client.apply(&format!("app/{name}"), &text);
         let taken = match apply() {
-            Err(refusal) if refusal.body.code == codes::APP_DELETING.word() => {
-                waiter.gone(session, &checked(&app.metadata.namespace)?, &checked(name)?)?;
+            Err(refusal) if refusal.body.code == codes::APP_DELETING.as_str() => {
+                waiter.wait_deleted(session, &parse_arg(&app.metadata.namespace)?, &parse_arg(name)?)?;
                 apply()
             }
             answer => answer,
@@ -54,7 +54,7 @@ pub(super) fn apply_all(
             all.push(applied);
         }
     }
-    all.iter().filter(|_| wait.wait).try_for_each(|applied| waiter.ready(session, applied))
+    all.iter().filter(|_| wait.wait).try_for_each(|applied| waiter.wait_ready(session, applied))
 }
 
 pub(super) fn print(session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use codeco_protocol::ids::ClusterName;
 
 use crate::failure::Failure;
-use crate::object::checked;
+use crate::object::parse_arg;
 use crate::session::{Output, Session};
 
 /// Subcommands of `brake`.
@@ -27,7 +27,7 @@ pub(crate) enum BrakeCommand {
 impl BrakeCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let Self::Release { cluster, output } = self;
-        let cluster: ClusterName = checked(cluster.strip_prefix("cluster/").unwrap_or(&cluster))?;
+        let cluster: ClusterName = parse_arg(cluster.strip_prefix("cluster/").unwrap_or(&cluster))?;
         let released = session.client()?.release_brake(&cluster)?;
         if let Some(yaml) = output.yaml() {
             return session.write_value(&released, yaml);
@@ -39,8 +39,9 @@ impl BrakeCommand {
             )?;
         }
         if released.home {
-            let said = "counts as lost: its replicas may start elsewhere by the rules of their applications";
-            writeln!(session.stdout, "cluster/{cluster} {said}")?;
+            let message =
+                "counts as lost: its replicas may start elsewhere by the rules of their applications";
+            writeln!(session.stdout, "cluster/{cluster} {message}")?;
         }
         Ok(())
     }

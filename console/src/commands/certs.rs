@@ -51,8 +51,8 @@ impl CertCommand {
         if let Some(yaml) = args.output.yaml() {
             return session.write_value(&revoked, yaml);
         }
-        let word = if revoked.before { "was revoked before" } else { "revoked" };
-        writeln!(session.stdout, "{} {word}", revoked.what)?;
+        let outcome = if revoked.before { "was revoked before" } else { "revoked" };
+        writeln!(session.stdout, "{} {outcome}", revoked.what)?;
         writeln!(
             session.stderr,
             "Every member has heard of it once `codeco get certs -o wide` shows TRUST {}",
@@ -97,11 +97,11 @@ impl CaCommand {
         if let Some(yaml) = args.output.yaml() {
             return session.write_value(&ca, yaml);
         }
-        Ok(write!(session.stdout, "{}", told(&ca))?)
+        Ok(write!(session.stdout, "{}", render_ca_status(&ca))?)
     }
 }
 
-fn told(ca: &CaView) -> String {
+fn render_ca_status(ca: &CaView) -> String {
     let step = match ca.handover.as_str() {
         "none" => "no hand-over is under way",
         "madeKnown" => "its successor is being made known to all members",

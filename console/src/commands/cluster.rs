@@ -4,7 +4,7 @@ use clap::Subcommand;
 use codeco_protocol::ids::ClusterName;
 
 use crate::failure::Failure;
-use crate::object::checked;
+use crate::object::parse_arg;
 use crate::session::{Output, Session};
 
 /// Subcommands of `cluster`.
@@ -32,7 +32,7 @@ pub(crate) enum ClusterCommand {
 impl ClusterCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (Self::Lost { cluster, .. } | Self::Forget { cluster }) = &self;
-        let cluster: ClusterName = checked(cluster.strip_prefix("cluster/").unwrap_or(cluster))?;
+        let cluster: ClusterName = parse_arg(cluster.strip_prefix("cluster/").unwrap_or(cluster))?;
         let Self::Lost { output, .. } = self else {
             let forgotten = session.client()?.forget_cluster(&cluster)?;
             writeln!(session.stdout, "cluster/{cluster} forgotten")?;
@@ -42,9 +42,9 @@ impl ClusterCommand {
         if let Some(yaml) = output.yaml() {
             return session.write_value(&lost, yaml);
         }
-        let said =
+        let message =
             format!("cluster/{cluster} counts as lost: {} replicas may start elsewhere", lost.replicas);
         let then = "if it is switched on again, fenced replicas wait for their home, except those with `coldStart: alone`";
-        Ok(writeln!(session.stdout, "{said}\n{then}")?)
+        Ok(writeln!(session.stdout, "{message}\n{then}")?)
     }
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::contexts::{Context, Contexts, save_and_use};
 use crate::failure::{ExitClass, Failure};
-use crate::render::{Cell, Column, Fields, Table, Width};
+use crate::render::{Cell, Column, Fields, Table, TableOptions};
 use crate::session::{Output, Session};
 
 /// Maximum size of an access file or token file, in bytes.
@@ -61,14 +61,14 @@ pub(crate) enum ContextCommand {
 
 /// A context as it is printed. The token is never shown.
 #[derive(Serialize)]
-struct Shown {
+struct ContextSummary {
     name: String,
     server: String,
     role: String,
     current: bool,
 }
 
-impl Shown {
+impl ContextSummary {
     fn new(context: &Context, current: bool) -> Self {
         let (name, server) = (context.name.clone(), context.server.clone());
         Self { name, server, role: context.role().to_owned(), current }
@@ -85,8 +85,10 @@ impl ContextCommand {
         let current = session.context.clone().or(contexts.current.clone());
         match self {
             Self::List { output } => {
-                let shown =
-                    contexts.contexts.iter().map(|c| Shown::new(c, Some(&c.name) == current.as_ref()));
+                let shown = contexts
+                    .contexts
+                    .iter()
+                    .map(|c| ContextSummary::new(c, Some(&c.name) == current.as_ref()));
                 list(&shown.collect::<Vec<_>>(), output, session)
             }
             Self::Use { name } => {
@@ -114,7 +116,7 @@ impl ContextCommand {
                 add(Context { name, server, ca, token, members }, session)
             }
             Self::Show { output } => {
-                let shown = Shown::new(contexts.pick(session.context.as_deref(), &path)?, true);
+                let shown = ContextSummary::new(contexts.pick(session.context.as_deref(), &path)?, true);
                 if let Some(yaml) = output.yaml() {
                     return session.write_value(&shown, yaml);
                 }
@@ -148,17 +150,17 @@ pub(crate) fn read(file: &Path, session: &mut Session<'_>) -> Result<String, Fai
     })
 }
 
-fn list(shown: &[Shown], output: Output, session: &mut Session<'_>) -> Result<(), Failure> {
+fn list(shown: &[ContextSummary], output: Output, session: &mut Session<'_>) -> Result<(), Failure> {
     if let Some(yaml) = output.yaml() {
         return session.write_value(&shown, yaml);
     }
     if shown.is_empty() {
         return Ok(writeln!(session.stderr, "No contexts found: `codeco dev` makes one.")?);
     }
-    let row = |c: &Shown| {
+    let row = |c: &ContextSummary| {
         let current = if c.current { "*" } else { " " };
         vec![Cell::new(current), Cell::new(&c.name), Cell::new(&c.server), Cell::new(&c.role)]
     };
     let table = Table { columns: COLUMNS, rows: shown.iter().map(row).collect() };
-    Ok(session.stdout.write_all(table.render(Width::default()).as_bytes())?)
+    Ok(session.stdout.write_all(table.render(TableOptions::default()).as_bytes())?)
 }

@@ -9,7 +9,7 @@ use super::NamespaceArg;
 use super::manifests::read_all;
 use super::waiting::{WaitArgs, Waiter};
 use crate::failure::Failure;
-use crate::object::{Kind, checked, name_of};
+use crate::object::{Kind, name_of, parse_arg};
 use crate::session::Session;
 
 /// Arguments of `delete`.
@@ -32,10 +32,10 @@ impl DeleteArgs {
         let mut all: Vec<(Namespace, AppName)> = Vec::new();
         if self.files.is_empty() {
             let name = name_of(&self.object, Kind::App)?;
-            all.push((checked(&self.namespace.namespace)?, checked(&name)?));
+            all.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?));
         }
         for app in read_all(&self.files, session)? {
-            all.push((checked(&app.metadata.namespace)?, checked(&app.metadata.name)?));
+            all.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
         }
         let client = session.client()?;
         for (namespace, name) in &all {
@@ -44,7 +44,7 @@ impl DeleteArgs {
         }
         let waiter = Waiter::new(&client, &self.wait);
         for (namespace, name) in all.iter().filter(|_| self.wait.wait) {
-            waiter.gone(session, namespace, name)?;
+            waiter.wait_deleted(session, namespace, name)?;
             writeln!(session.stdout, "app/{name} deleted")?;
         }
         Ok(())

@@ -9,13 +9,13 @@ use codeco_protocol::api::{
 use codeco_protocol::units::WallTime;
 use std::fmt::Write as _;
 
-use super::{NamespaceArg, now, only};
+use super::{NamespaceArg, exactly_one, now};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::object::{self, Kind};
 use crate::render::clusters::voters;
 use crate::render::numbers::{age, since};
-use crate::render::{self, Fields, Row, Width, clean};
+use crate::render::{self, Fields, Row, TableOptions, clean};
 use crate::session::Session;
 
 /// Maximum number of events shown for one object.
@@ -35,7 +35,7 @@ impl DescribeArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (kind, name) = object::parse(&self.object)?;
         let name = name.ok_or_else(|| Failure::usage(format!("which {kind}? write {kind}/NAME")))?;
-        let ask = Ask { client: session.client()?, now: now(), paint: session.paint };
+        let ask = Describer { client: session.client()?, now: now(), paint: session.paint };
         let text = match kind {
             Kind::App => ask.app(&self.namespace, &name)?,
             Kind::Replica => ask.replica(&self.namespace, &name)?,
@@ -50,21 +50,21 @@ impl DescribeArgs {
     }
 }
 
-struct Ask {
+struct Describer {
     client: Client,
     now: WallTime,
     paint: bool,
 }
 
-impl Ask {
-    fn one<R: Row>(&self, kind: Kind, name: &str, filter: &Filter) -> Result<R, Failure> {
+impl Describer {
+    fn fetch_one<R: Row>(&self, kind: Kind, name: &str, filter: &Filter) -> Result<R, Failure> {
         let list = self.client.list::<R>(R::PATH, filter)?;
-        only(list.items.into_iter().filter(|item| item.is_called(name)).collect(), kind, name)
+        exactly_one(list.items.into_iter().filter(|item| item.matches_name(name)).collect(), kind, name)
     }
 
     fn app(&self, namespace: &NamespaceArg, name: &str) -> Result<String, Failure> {
         let filter = namespace.filter(Some(name))?;
-        let app: AppView = self.one(Kind::App, name, &filter)?;
+        let app: AppView = self.fetch_one(Kind::App, name, &filter)?;
         let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
         let mut text = app_fields(&app, self.now).render();
         text.push_str("\nServices:\n");
@@ -112,7 +112,7 @@ impl Ask {
 
     fn replica(&self, namespace: &NamespaceArg, name: &str) -> Result<String, Failure> {
         let filter = namespace.filter(name.split_once('/').map(|(app, _)| app))?;
-        let replica: ReplicaView = self.one(Kind::Replica, name, &filter)?;
+        let replica: ReplicaView = self.fetch_one(Kind::Replica, name, &filter)?;
         let filter = namespace.filter(Some(replica.app.as_str()))?;
         let mut decisions = self.client.list::<DecisionView>("decisions", &filter)?.items;
         decisions.retain(|d| d.service == replica.service && d.index == replica.index);
@@ -124,7 +124,7 @@ impl Ask {
     }
 
     fn node(&self, name: &str) -> Result<String, Failure> {
-        let node: NodeView = self.one(Kind::Node, name, &Filter::default())?;
+        let node: NodeView = self.fetch_one(Kind::Node, name, &Filter::default())?;
         let filter = Filter {
             cluster: Some(node.cluster.clone()),
             node: Some(node.name.clone()),
@@ -140,7 +140,7 @@ impl Ask {
     }
 
     fn cluster(&self, name: &str) -> Result<String, Failure> {
-        let cluster: ClusterView = self.one(Kind::Cluster, name, &Filter::default())?;
+        let cluster: ClusterView = self.fetch_one(Kind::Cluster, name, &Filter::default())?;
         let filter = Filter { cluster: Some(cluster.name.clone()), ..Filter::default() };
         let nodes = self.client.list::<NodeView>("nodes", &filter)?.items;
         let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
@@ -156,7 +156,7 @@ impl Ask {
         if rows.is_empty() {
             return format!("\n{title}: none\n");
         }
-        let width = Width { paint: self.paint, ..Width::default() };
+        let width = TableOptions { paint: self.paint, ..TableOptions::default() };
         let lines = render::table(rows, self.now).lines(width);
         let body: String = lines.iter().map(|line| format!("  {line}\n")).collect();
         format!("\n{title}:\n{body}")
@@ -196,12 +196,12 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
 /// `at least 12.3 kJ (10.1 kJ kepler, 2.2 kJ curve; unknown on c/n)`.
 fn energy(energy: &EnergyView) -> String {
     let used = energy.used.iter().map(|used| format!("{} {}", used.microjoules, used.source));
-    let mut told = vec![used.collect::<Vec<_>>().join(", ")];
+    let mut parts = vec![used.collect::<Vec<_>>().join(", ")];
     if !energy.unknown_on.is_empty() {
-        told.push(format!("unknown on {}", energy.unknown_on.join(", ")));
+        parts.push(format!("unknown on {}", energy.unknown_on.join(", ")));
     }
-    told.retain(|part| !part.is_empty());
-    if told.is_empty() { energy.to_string() } else { format!("{energy} ({})", told.join("; ")) }
+    parts.retain(|part| !part.is_empty());
+    if parts.is_empty() { energy.to_string() } else { format!("{energy} ({})", parts.join("; ")) }
 }
 
 fn replica_fields(replica: &ReplicaView, now: WallTime) -> Fields {

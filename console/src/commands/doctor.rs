@@ -10,14 +10,14 @@ use codeco_protocol::api::{CheckView, DoctorView, Verdict, codes};
 
 use super::now;
 use crate::failure::{ExitClass, Failure};
-use crate::object::checked;
-use crate::render::{self, Width, clean};
+use crate::object::parse_arg;
+use crate::render::{self, TableOptions, clean};
 use crate::session::{Output, Session};
 
 /// Member name shown for the checks that run on this machine.
 const HERE: &str = "here";
 /// Timeout for a hub's reply to a UDP probe.
-const UDP_WITHIN: Duration = Duration::from_millis(1_500);
+const UDP_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Clock skew above this value is reported as a warning.
 const SKEW_MS: u64 = 1_000;
 
@@ -43,11 +43,11 @@ impl DoctorArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (cluster, node) = (self.cluster.as_deref(), self.node.as_deref());
         let filter = Filter {
-            cluster: cluster.map(checked).transpose()?,
-            node: node.map(checked).transpose()?,
+            cluster: cluster.map(parse_arg).transpose()?,
+            node: node.map(parse_arg).transpose()?,
             ..Filter::default()
         };
-        let mut view = self.ask(session, &filter)?;
+        let mut view = self.fetch_checks(session, &filter)?;
         let mut hubs = self.hubs.clone();
         hubs.extend(view.hubs.iter().filter_map(|hub| hub.parse::<SocketAddr>().ok()));
         hubs.retain(|hub| !hub.ip().is_unspecified());
@@ -55,7 +55,7 @@ impl DoctorArgs {
         hubs.dedup();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         for hub in hubs {
-            let mut check = runtime.block_on(udp(&format!("hub {hub}"), hub, UDP_WITHIN));
+            let mut check = runtime.block_on(udp(&format!("hub {hub}"), hub, UDP_TIMEOUT));
             check.member = HERE.to_owned();
             view.checks.push(check);
         }
@@ -72,18 +72,18 @@ impl DoctorArgs {
         view.checks.sort_by(|a, b| (b.verdict, &a.member, &a.check).cmp(&(a.verdict, &b.member, &b.check)));
         self.print(session, &view)?;
         if view.checks.iter().any(|check| check.verdict == Verdict::Failed) {
-            return Err(Failure::new(ExitClass::Ailing, codes::CLOSED, "something does not work"));
+            return Err(Failure::new(ExitClass::Unhealthy, codes::CLOSED, "something does not work"));
         }
         Ok(())
     }
 
     /// Fetches the results of the fleet's self-checks. An unreachable API becomes a failed check.
-    fn ask(&self, session: &Session<'_>, filter: &Filter) -> Result<DoctorView, Failure> {
-        let nobody = |checks| DoctorView { now: now(), hubs: Vec::new(), checks, warnings: Vec::new() };
+    fn fetch_checks(&self, session: &Session<'_>, filter: &Filter) -> Result<DoctorView, Failure> {
+        let local_view = |checks| DoctorView { now: now(), hubs: Vec::new(), checks, warnings: Vec::new() };
         let client = match session.client() {
             Ok(client) => client,
             // The `--hub` addresses can be checked without a context.
-            Err(_) if !self.hubs.is_empty() => return Ok(nobody(Vec::new())),
+            Err(_) if !self.hubs.is_empty() => return Ok(local_view(Vec::new())),
             Err(failure) => return Err(failure),
         };
         let did = format!("asked {} for what the fleet finds", client.server());
@@ -92,7 +92,7 @@ impl DoctorArgs {
             Ok(mut view) => {
                 let found = format!("answered after {} ms", asked.elapsed().as_millis());
                 let mut api = CheckView::new("api", Verdict::Ok, did, found);
-                let mut clock = clock(view.now.0, before.0, now().0);
+                let mut clock = check_clock(view.now.0, before.0, now().0);
                 for check in [&mut api, &mut clock] {
                     check.member = HERE.to_owned();
                 }
@@ -104,7 +104,7 @@ impl DoctorArgs {
                 let mut check =
                     CheckView::new("api", Verdict::Failed, did, failure.body.message.clone()).next(next);
                 check.member = HERE.to_owned();
-                Ok(nobody(vec![check]))
+                Ok(local_view(vec![check]))
             }
             Err(failure) => Err(failure),
         }
@@ -114,7 +114,8 @@ impl DoctorArgs {
         if let Some(yaml) = self.output.yaml() {
             return session.write_value(view, yaml);
         }
-        let width = Width { wide: self.output == Output::Wide, all_namespaces: false, paint: session.paint };
+        let width =
+            TableOptions { wide: self.output == Output::Wide, all_namespaces: false, paint: session.paint };
         let table = render::table(&view.checks, now());
         session.stdout.write_all(table.render(width).as_bytes())?;
         let count = |verdict| view.checks.iter().filter(|check| check.verdict == verdict).count();
@@ -130,7 +131,7 @@ impl DoctorArgs {
 }
 
 /// Compares the server's clock with this machine's, read `before` and `after` the request.
-fn clock(theirs: u64, before: u64, after: u64) -> CheckView {
+fn check_clock(theirs: u64, before: u64, after: u64) -> CheckView {
     let off = theirs.saturating_sub(after).max(before.saturating_sub(theirs));
     let verdict = if off > SKEW_MS { Verdict::Warning } else { Verdict::Ok };
     let found = if off == 0 { "agrees".to_owned() } else { format!("at least {off} ms apart") };

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use codeco_hub::api::{UpkeepRequest, UpkeepWish};
+use codeco_hub::api::{MaintenanceMode, MaintenanceRequest};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{ClusterView, NodeView, ReplicaView, codes};
 use codeco_protocol::ids::{ClusterName, NodeName};
@@ -14,16 +14,16 @@ use crate::failure::{ExitClass, Failure};
 use crate::session::{Output, Session};
 
 /// Interval between polls for the remaining replicas.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The node or cluster that the command acts on.
 #[derive(Debug, Clone)]
-enum Place {
+enum MaintenanceTarget {
     Node(ClusterName, NodeName),
     Cluster(ClusterName),
 }
 
-impl std::fmt::Display for Place {
+impl std::fmt::Display for MaintenanceTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Node(cluster, node) => write!(f, "node/{cluster}/{node}"),
@@ -34,7 +34,7 @@ impl std::fmt::Display for Place {
 
 /// Arguments of `cordon` and `uncordon`.
 #[derive(Debug, Args)]
-pub(crate) struct PlaceArgs {
+pub(crate) struct CordonArgs {
     /// Node as [node/]CLUSTER/NODE. `uncordon` also accepts cluster/CLUSTER.
     #[arg(value_name = "NODE|CLUSTER")]
     place: String,
@@ -62,20 +62,20 @@ pub(crate) struct DrainArgs {
 #[serde(rename_all = "camelCase")]
 struct Outcome {
     object: String,
-    upkeep: UpkeepWish,
+    upkeep: MaintenanceMode,
     #[serde(skip_serializing_if = "Option::is_none")]
     moved: Option<usize>,
 }
 
-impl PlaceArgs {
-    pub(super) fn run(self, session: &mut Session<'_>, upkeep: UpkeepWish) -> Result<(), Failure> {
+impl CordonArgs {
+    pub(super) fn run(self, session: &mut Session<'_>, upkeep: MaintenanceMode) -> Result<(), Failure> {
         let client = session.client()?;
         let place = find(&client, &self.place)?;
-        set(&client, &place, upkeep)?;
+        request_maintenance(&client, &place, upkeep)?;
         let object = place.to_string();
         match self.output.yaml() {
             Some(yaml) => session.write_value(&Outcome { object, upkeep, moved: None }, yaml),
-            None => Ok(writeln!(session.stdout, "{object} {}", word(upkeep))?),
+            None => Ok(writeln!(session.stdout, "{object} {}", state_label(upkeep))?),
         }
     }
 }
@@ -84,16 +84,16 @@ impl DrainArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
         let place = find(&client, &self.place)?;
-        let upkeep = UpkeepWish::Draining;
+        let upkeep = MaintenanceMode::Draining;
         let table = self.output.yaml().is_none();
-        let before = left(&client, &place)?;
-        set(&client, &place, upkeep)?;
+        let before = remaining_replicas(&client, &place)?;
+        request_maintenance(&client, &place, upkeep)?;
         if table {
             writeln!(session.stdout, "{place} draining, {} replicas to move", before.len())?;
         }
         let (began, mut known) = (Instant::now(), before.len());
         loop {
-            let rest = left(&client, &place)?;
+            let rest = remaining_replicas(&client, &place)?;
             if table && rest.len() != known && !rest.is_empty() {
                 writeln!(session.stdout, "{place} {} left: {}", rest.len(), names(&rest))?;
                 session.stdout.flush()?;
@@ -113,7 +113,7 @@ impl DrainArgs {
                     .about(place.to_string())
                     .next("the drain goes on; `codeco explain app/NAME` says what a replica waits for"));
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let object = place.to_string();
         match self.output.yaml() {
@@ -128,48 +128,56 @@ fn names(rows: &[ReplicaView]) -> String {
     names.join(", ")
 }
 
-fn word(upkeep: UpkeepWish) -> &'static str {
+fn state_label(upkeep: MaintenanceMode) -> &'static str {
     match upkeep {
-        UpkeepWish::Open => "uncordoned",
-        UpkeepWish::Cordoned => "cordoned",
-        UpkeepWish::Draining => "draining",
+        MaintenanceMode::Open => "uncordoned",
+        MaintenanceMode::Cordoned => "cordoned",
+        MaintenanceMode::Draining => "draining",
     }
 }
 
 /// Returns the replicas that are still on the node or in the cluster.
-fn left(client: &Client, place: &Place) -> Result<Vec<ReplicaView>, Failure> {
+fn remaining_replicas(client: &Client, place: &MaintenanceTarget) -> Result<Vec<ReplicaView>, Failure> {
     let mut rows = client.list::<ReplicaView>("replicas", &Filter::default())?.items;
     rows.retain(|row| match place {
-        Place::Node(cluster, node) => {
+        MaintenanceTarget::Node(cluster, node) => {
             row.cluster.as_ref() == Some(cluster) && row.node.as_ref() == Some(node)
         }
-        Place::Cluster(cluster) => row.cluster.as_ref() == Some(cluster),
+        MaintenanceTarget::Cluster(cluster) => row.cluster.as_ref() == Some(cluster),
     });
     Ok(rows)
 }
 
-fn set(client: &Client, place: &Place, upkeep: UpkeepWish) -> Result<(), Failure> {
-    let request = UpkeepRequest { upkeep };
+fn request_maintenance(
+    client: &Client,
+    place: &MaintenanceTarget,
+    upkeep: MaintenanceMode,
+) -> Result<(), Failure> {
+    let request = MaintenanceRequest { upkeep };
     match place {
-        Place::Node(cluster, node) => client.upkeep(&format!("nodes/{cluster}/{node}/upkeep"), request),
-        Place::Cluster(cluster) => client.upkeep(&format!("clusters/{cluster}/upkeep"), request),
+        MaintenanceTarget::Node(cluster, node) => {
+            client.set_maintenance(&format!("nodes/{cluster}/{node}/upkeep"), request)
+        }
+        MaintenanceTarget::Cluster(cluster) => {
+            client.set_maintenance(&format!("clusters/{cluster}/upkeep"), request)
+        }
     }
 }
 
 /// Resolves a name to exactly one node or cluster.
-fn find(client: &Client, name: &str) -> Result<Place, Failure> {
+fn find(client: &Client, name: &str) -> Result<MaintenanceTarget, Failure> {
     if let Some(wanted) = name.strip_prefix("cluster/") {
         let clusters = client.list::<ClusterView>("clusters", &Filter::default())?.items;
         let found = clusters.into_iter().find(|cluster| cluster.name.as_str() == wanted);
         return found
-            .map(|cluster| Place::Cluster(cluster.name))
+            .map(|cluster| MaintenanceTarget::Cluster(cluster.name))
             .ok_or_else(|| Failure::not_found(format!("cluster/{wanted}")).next("codeco get clusters"));
     }
     let wanted = name.strip_prefix("node/").unwrap_or(name);
     let mut nodes = client.list::<NodeView>("nodes", &Filter::default())?.items;
     nodes.retain(|node| node.name.as_str() == wanted || format!("{}/{}", node.cluster, node.name) == wanted);
     match (nodes.len(), nodes.pop()) {
-        (1, Some(node)) => Ok(Place::Node(node.cluster, node.name)),
+        (1, Some(node)) => Ok(MaintenanceTarget::Node(node.cluster, node.name)),
         (0, _) | (_, None) => Err(Failure::not_found(format!("node/{wanted}"))
             .next("`codeco get nodes` lists them; a cluster is written cluster/NAME")),
         (count, _) => Err(Failure::usage(format!("{count} clusters have a node called {wanted}"))

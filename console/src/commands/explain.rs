@@ -6,11 +6,11 @@ use clap::Args;
 use codeco_protocol::api::{DecisionLevel, DecisionView, List, NodeView, ReplicaPhase, ReplicaView};
 use codeco_protocol::ids::ClusterName;
 
-use super::{NamespaceArg, now, one_called};
+use super::{NamespaceArg, fetch_by_name, now};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::object::{self, Kind, name_of};
-use crate::render::explain::{came_to_nothing, render, why_not};
+use crate::render::explain::{later_decision_note, render, why_not};
 use crate::render::present;
 use crate::session::{Output, Session};
 
@@ -67,7 +67,7 @@ impl ExplainArgs {
                 list.items.retain(|d| known.contains(&(&d.service, d.index)));
             }
             let replicas = replicas.unwrap_or_default();
-            (list.items, later) = in_force(list.items, &replicas);
+            (list.items, later) = effective_decisions(list.items, &replicas);
             present = present::render(&name, &replicas, &list.items, session.paint);
         }
         let is_plain = self.why_not.is_none() && self.output.yaml().is_none();
@@ -94,8 +94,8 @@ impl ExplainArgs {
             (Some(place), None) => explain_why_not(&client, &list, place, session),
             (None, None) => {
                 let text = |d: &DecisionView| {
-                    let later = later.iter().find(|later| is_alike(later, d));
-                    let later = later.map(|later| came_to_nothing(later, now())).unwrap_or_default();
+                    let later = later.iter().find(|later| is_same_replica_and_level(later, d));
+                    let later = later.map(|later| later_decision_note(later, now())).unwrap_or_default();
                     render(d, now(), session.paint) + &later
                 };
                 let texts: Vec<String> = list.items.iter().map(text).collect();
@@ -109,7 +109,7 @@ impl ExplainArgs {
 ///
 /// The first holds the decision that put the replica where it is, or the newest decision if it is not placed.
 /// The second holds the newest later decision, which had no effect.
-fn in_force(
+fn effective_decisions(
     mut decisions: Vec<DecisionView>,
     replicas: &[ReplicaView],
 ) -> (Vec<DecisionView>, Vec<DecisionView>) {
@@ -119,8 +119,8 @@ fn in_force(
         key(a).cmp(&key(b)).then(b.at.cmp(&a.at))
     });
     let (mut current, mut later): (Vec<DecisionView>, Vec<DecisionView>) = (Vec::new(), Vec::new());
-    for alike in decisions.chunk_by(is_alike) {
-        let runs_by = |d: &DecisionView| replicas.iter().any(|replica| runs_by(replica, d));
+    for alike in decisions.chunk_by(is_same_replica_and_level) {
+        let runs_by = |d: &DecisionView| replicas.iter().any(|replica| is_placed_by(replica, d));
         let at = alike.iter().position(runs_by).unwrap_or(0);
         current.push(alike[at].clone());
         later.extend(alike[..at].first().cloned());
@@ -129,13 +129,13 @@ fn in_force(
 }
 
 /// Returns `true` if both decisions concern the same replica at the same level.
-fn is_alike(a: &DecisionView, b: &DecisionView) -> bool {
+fn is_same_replica_and_level(a: &DecisionView, b: &DecisionView) -> bool {
     a.service == b.service && a.index == b.index && a.level == b.level
 }
 
 /// Returns `true` if the replica is where the decision put it. A lost replica counts as not placed, so later
 /// decisions apply to it.
-fn runs_by(replica: &ReplicaView, decision: &DecisionView) -> bool {
+fn is_placed_by(replica: &ReplicaView, decision: &DecisionView) -> bool {
     let is_its = replica.service == decision.service && replica.index == decision.index;
     is_its
         && replica.phase != ReplicaPhase::Lost
@@ -160,7 +160,7 @@ fn explain_why_not(
     };
     let (level, name, cluster) = match kind {
         Kind::Node => {
-            let node: NodeView = one_called(client, kind, &name)?;
+            let node: NodeView = fetch_by_name(client, kind, &name)?;
             (DecisionLevel::Node, format!("{}/{}", node.cluster, node.name), Some(node.cluster.to_string()))
         }
         // Decisions may refer to clusters that no longer exist.
@@ -171,7 +171,7 @@ fn explain_why_not(
             d.level == DecisionLevel::Cluster && d.service == decision.service && d.index == decision.index
         });
         let answer = why_not(decision, &name)
-            .or_else(|| not_in_its_cluster(&name, cluster.as_deref()?, of_cluster?))
+            .or_else(|| cluster_not_chosen(&name, cluster.as_deref()?, of_cluster?))
             .unwrap_or_else(|| {
                 format!("{name} was not looked at: it was not known, or not of the chosen cluster")
             });
@@ -182,7 +182,7 @@ fn explain_why_not(
 }
 
 /// Explains that a node was not considered because its cluster was not chosen.
-fn not_in_its_cluster(node: &str, cluster: &str, decision: &DecisionView) -> Option<String> {
+fn cluster_not_chosen(node: &str, cluster: &str, decision: &DecisionView) -> Option<String> {
     if decision.chosen.as_deref() == Some(cluster) {
         return None;
     }
@@ -203,12 +203,12 @@ mod tests {
         let mut failed = runs.clone();
         (failed.at, failed.token) = (WallTime(runs.at.0 + 10_000), Some("1.2.3.5".to_owned()));
         let decisions = vec![failed.clone(), runs.clone(), cluster_decision()];
-        let (current, later) = in_force(decisions.clone(), &replicas());
+        let (current, later) = effective_decisions(decisions.clone(), &replicas());
         assert_eq!(current, [cluster_decision(), runs.clone()]);
         assert_eq!(later, [failed.clone()]);
         let lost = replicas().into_iter().map(|of| ReplicaView { phase: ReplicaPhase::Lost, ..of });
         for nowhere in [vec![], lost.collect()] {
-            let (current, later) = in_force(decisions.clone(), &nowhere);
+            let (current, later) = effective_decisions(decisions.clone(), &nowhere);
             assert_eq!((&current[1], later), (&failed, vec![]), "of what runs nowhere, the newest");
         }
     }

@@ -1,13 +1,13 @@
 //! `codeco fault`: injects faults for testing.
 
 use clap::{Args, Subcommand};
-use codeco_hub::api::{FaultPeers, FaultRequest, FaultWish, PanicRequest};
+use codeco_hub::api::{FaultPeers, FaultRequest, FaultSpec, PanicRequest};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::NodeView;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::object::{Kind, checked, name_of};
+use crate::object::{Kind, name_of, parse_arg};
 use crate::render::numbers::seconds;
 use crate::session::Session;
 
@@ -98,7 +98,7 @@ pub(crate) enum Direction {
 
 /// The impairment applied to packets.
 #[derive(Debug, Clone, Copy, Default)]
-struct Treatment {
+struct PacketImpairment {
     inbound: bool,
     outbound: bool,
     loss_per_million: u32,
@@ -113,30 +113,34 @@ impl FaultCommand {
             Self::Partition { network, only } => {
                 let inbound = only != Some(Direction::Outbound);
                 let outbound = only != Some(Direction::Inbound);
-                network.run(session, Treatment { inbound, outbound, ..Treatment::default() }, "is cut off")
+                network.run(
+                    session,
+                    PacketImpairment { inbound, outbound, ..PacketImpairment::default() },
+                    "is cut off",
+                )
             }
             Self::Delay { network, by, jitter } => {
-                let how = Treatment { delay_us: by, jitter_us: jitter, ..Treatment::default() };
+                let how = PacketImpairment { delay_us: by, jitter_us: jitter, ..PacketImpairment::default() };
                 network.run(session, how, "sends late")
             }
             Self::Loss { network, share } => {
-                let how = Treatment { loss_per_million: share, ..Treatment::default() };
+                let how = PacketImpairment { loss_per_million: share, ..PacketImpairment::default() };
                 network.run(session, how, "loses packets")
             }
             Self::Pause { target, life } => {
-                let wish = FaultWish::Pause { seconds: whole(life)? };
+                let wish = FaultSpec::Pause { seconds: seconds_as_u32(life)? };
                 inject(session, &target, |_| wish.clone(), &format!("is paused for {life} s"))
             }
-            Self::Kill { target } => inject(session, &target, |_| FaultWish::Kill, "is killed"),
-            Self::Heal { target } => inject(session, &target, |_| FaultWish::Heal, "is healed"),
+            Self::Kill { target } => inject(session, &target, |_| FaultSpec::Kill, "is killed"),
+            Self::Heal { target } => inject(session, &target, |_| FaultSpec::Heal, "is healed"),
         }
     }
 }
 
 impl NetworkArgs {
-    fn run(self, session: &mut Session<'_>, how: Treatment, said: &str) -> Result<(), Failure> {
-        let seconds = whole(self.life)?;
-        let wish = |of_cluster: bool| FaultWish::Network {
+    fn run(self, session: &mut Session<'_>, how: PacketImpairment, effect: &str) -> Result<(), Failure> {
+        let seconds = seconds_as_u32(self.life)?;
+        let wish = |of_cluster: bool| FaultSpec::Network {
             from: match (self.from.is_empty(), of_cluster) {
                 (false, _) => FaultPeers::Members(self.from.clone()),
                 (true, true) => FaultPeers::OtherClusters,
@@ -149,7 +153,7 @@ impl NetworkArgs {
             jitter_us: how.jitter_us,
             seconds,
         };
-        inject(session, &self.target, wish, &format!("{said} for {seconds} s"))
+        inject(session, &self.target, wish, &format!("{effect} for {seconds} s"))
     }
 }
 
@@ -158,16 +162,16 @@ impl NetworkArgs {
 fn inject(
     session: &mut Session<'_>,
     target: &str,
-    wish: impl Fn(bool) -> FaultWish,
-    said: &str,
+    make_fault: impl Fn(bool) -> FaultSpec,
+    effect: &str,
 ) -> Result<(), Failure> {
     let client = session.client()?;
     let (members, of_cluster) = members(&client, target)?;
     let mut failed = None;
     for member in members {
-        let request = FaultRequest { member: member.clone(), fault: wish(of_cluster) };
+        let request = FaultRequest { member: member.clone(), fault: make_fault(of_cluster) };
         match client.fault(&request) {
-            Ok(()) => writeln!(session.stdout, "{member} {said}")?,
+            Ok(()) => writeln!(session.stdout, "{member} {effect}")?,
             Err(failure) => {
                 if let Some(before) = failed.replace(failure) {
                     write!(session.stderr, "{}", before.to_text())?;
@@ -183,7 +187,7 @@ fn members(client: &Client, target: &str) -> Result<(Vec<String>, bool), Failure
     let Some(cluster) = target.strip_prefix("cluster/") else {
         return Ok((vec![target.strip_prefix("node/").unwrap_or(target).to_owned()], false));
     };
-    let filter = Filter { cluster: Some(checked(cluster)?), ..Filter::default() };
+    let filter = Filter { cluster: Some(parse_arg(cluster)?), ..Filter::default() };
     let nodes = client.list::<NodeView>("nodes", &filter)?.items;
     let members: Vec<String> = nodes
         .iter()
@@ -196,7 +200,7 @@ fn members(client: &Client, target: &str) -> Result<(Vec<String>, bool), Failure
     Ok((members, true))
 }
 
-fn whole(seconds: u64) -> Result<u32, Failure> {
+fn seconds_as_u32(seconds: u64) -> Result<u32, Failure> {
     u32::try_from(seconds).map_err(|_| Failure::usage(format!("--for: {seconds} s is too long")))
 }
 

@@ -10,13 +10,13 @@ use codeco_protocol::api::{
     NAMESPACE_DEFAULT, NodeView, ReplicaView, Selector,
 };
 
-use super::manifests::text_of;
+use super::manifests::to_yaml;
 use super::now;
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
-use crate::object::{self, Kind, checked};
+use crate::object::{self, Kind, parse_arg};
 use crate::render::numbers::seconds;
-use crate::render::{self, Row, Width};
+use crate::render::{self, Row, TableOptions};
 use crate::session::{Output, Session};
 
 /// Poll interval of `--watch`.
@@ -142,13 +142,13 @@ impl GetArgs {
         only(self.replica.is_some(), "replica", &[Kind::Decision])?;
         only(self.since.is_some(), "since", &[Kind::Event, Kind::Decision])?;
         // Report an invalid selector before any request is sent.
-        let selector = self.selector.as_deref().map(checked::<Selector>).transpose()?;
-        let namespaced = kind.namespaced() && !self.all_namespaces;
+        let selector = self.selector.as_deref().map(parse_arg::<Selector>).transpose()?;
+        let namespaced = kind.is_namespaced() && !self.all_namespaces;
         Ok(Filter {
-            namespace: namespaced.then(|| checked(&self.namespace)).transpose()?,
-            app: self.app.as_deref().map(checked).transpose()?,
-            cluster: self.cluster.as_deref().map(checked).transpose()?,
-            node: self.node.as_deref().map(checked).transpose()?,
+            namespace: namespaced.then(|| parse_arg(&self.namespace)).transpose()?,
+            app: self.app.as_deref().map(parse_arg).transpose()?,
+            cluster: self.cluster.as_deref().map(parse_arg).transpose()?,
+            node: self.node.as_deref().map(parse_arg).transpose()?,
             limit: self.limit,
             selector: selector.map(|selector| selector.to_string()),
             replica: self.replica.clone(),
@@ -167,7 +167,7 @@ impl GetArgs {
         if self.watch {
             return self.watch::<R>(session, &client, name, filter);
         }
-        let list = named(client.list::<R>(R::PATH, filter)?, name);
+        let list = filter_by_name(client.list::<R>(R::PATH, filter)?, name);
         session.warn(&list.warnings)?;
         if let (Some(name), true) = (name, list.items.is_empty()) {
             return Err(Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", R::PATH)));
@@ -188,8 +188,8 @@ impl GetArgs {
         Ok(session.stdout.write_all(table.render(self.width(session)).as_bytes())?)
     }
 
-    fn width(&self, session: &Session<'_>) -> Width {
-        Width {
+    fn width(&self, session: &Session<'_>) -> TableOptions {
+        TableOptions {
             wide: self.output == Format::Usual(Output::Wide),
             all_namespaces: self.all_namespaces,
             paint: session.paint,
@@ -209,9 +209,9 @@ impl GetArgs {
             match client.list::<R>(R::PATH, filter) {
                 Ok(list) => {
                     away = false;
-                    let list = named(list, name);
+                    let list = filter_by_name(list, name);
                     let table = render::table(&list.items, now());
-                    let news = table.news();
+                    let news = table.row_fingerprints();
                     let lines = table.lines(self.width(session));
                     if let (Some(header), false) = (lines.first(), headed) {
                         writeln!(session.stdout, "{header}")?;
@@ -239,19 +239,19 @@ impl GetArgs {
 }
 
 fn manifests(session: &mut Session<'_>, name: Option<&str>, filter: Filter) -> Result<(), Failure> {
-    let filter = Filter { app: name.map(checked).transpose()?.or(filter.app), ..filter };
+    let filter = Filter { app: name.map(parse_arg).transpose()?.or(filter.app), ..filter };
     let list = session.client()?.list::<serde_json::Value>("manifests", &filter)?;
     session.warn(&list.warnings)?;
     if let (Some(name), true) = (name, list.items.is_empty()) {
         return Err(Failure::not_found(format!("app/{name}")).next("codeco get apps -A"));
     }
-    let texts = list.items.iter().map(text_of).collect::<Result<Vec<_>, _>>()?;
+    let texts = list.items.iter().map(to_yaml).collect::<Result<Vec<_>, _>>()?;
     Ok(session.stdout.write_all(texts.join("---\n").as_bytes())?)
 }
 
-fn named<R: Row>(mut list: List<R>, name: Option<&str>) -> List<R> {
+fn filter_by_name<R: Row>(mut list: List<R>, name: Option<&str>) -> List<R> {
     if let Some(name) = name {
-        list.items.retain(|item| item.is_called(name));
+        list.items.retain(|item| item.matches_name(name));
     }
     list
 }

@@ -12,7 +12,7 @@ use crate::failure::{ExitClass, Failure};
 use crate::session::Session;
 
 /// Poll interval of `--follow`.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Arguments of `logs`.
 #[derive(Debug, Args)]
@@ -55,21 +55,21 @@ fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Resul
                 session.stdout.write_all(parts.next().unwrap_or_default())?;
                 session.stdout.flush()?;
             }
-            Err(failure) if mark.is_empty() || !may_pass(&failure) => return Err(failure),
+            Err(failure) if mark.is_empty() || !is_transient(&failure) => return Err(failure),
             Err(_) if is_deleted(client, query) => return Ok(()),
             Err(failure) if !std::mem::replace(&mut is_away, true) => {
                 session.warn(&[format!("{}; waiting for it", failure.body.message)])?;
             }
             Err(_) => {}
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Returns `true` for a temporary failure: the replica is moving between nodes, or a member does not respond.
-fn may_pass(failure: &Failure) -> bool {
+fn is_transient(failure: &Failure) -> bool {
     matches!(failure.class, ExitClass::NotFound | ExitClass::Unreachable | ExitClass::Timeout)
-        || failure.body.code == codes::NODE_UNREACHABLE.word()
+        || failure.body.code == codes::NODE_UNREACHABLE.as_str()
 }
 
 fn is_deleted(client: &Client, query: &LogQuery) -> bool {

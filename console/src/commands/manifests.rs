@@ -38,7 +38,7 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<V
                 None => all.push(app),
                 // The same file may be given both directly and through its directory.
                 Some(_) if all.contains(&app) => {}
-                Some(first) => errors.push(second_time(&name, &app, first)),
+                Some(first) => errors.push(duplicate_error(&name, &app, first)),
             }
         }
     }
@@ -47,12 +47,12 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<V
 
 /// Serializes one application. Each is sent in its own request, so the request size limit does not apply to a
 /// whole file.
-pub(super) fn text_of(manifest: &impl Serialize) -> Result<String, Failure> {
+pub(super) fn to_yaml(manifest: &impl Serialize) -> Result<String, Failure> {
     serde_yaml_ng::to_string(manifest)
         .map_err(|error| Failure::new(ExitClass::Error, codes::OUTPUT, error.to_string()))
 }
 
-fn second_time(file: &str, app: &CodecoApp, first: &Path) -> ManifestError {
+fn duplicate_error(file: &str, app: &CodecoApp, first: &Path) -> ManifestError {
     ManifestError {
         file: file.to_owned(),
         document: 0,

@@ -33,7 +33,7 @@ mod waiting;
 pub(crate) use context::read as read_text;
 
 use clap::{Args, Subcommand};
-use codeco_hub::api::UpkeepWish;
+use codeco_hub::api::MaintenanceMode;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::NAMESPACE_DEFAULT;
 use codeco_protocol::ids::{AppName, Namespace};
@@ -42,7 +42,7 @@ use codeco_transport::identity::TrustClock;
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::object::{Kind, checked, name_of};
+use crate::object::{Kind, name_of, parse_arg};
 use crate::render::Row;
 use crate::session::Session;
 
@@ -64,9 +64,9 @@ pub(crate) enum Command {
     /// Run a command in a replica, and print its output.
     Exec(exec::ExecArgs),
     /// Mark a node as unschedulable.
-    Cordon(drain::PlaceArgs),
+    Cordon(drain::CordonArgs),
     /// Mark a node or cluster as schedulable again.
-    Uncordon(drain::PlaceArgs),
+    Uncordon(drain::CordonArgs),
     /// Move all replicas off a node or cluster, and wait until they are gone.
     Drain(drain::DrainArgs),
     /// Delete applications.
@@ -137,8 +137,8 @@ impl Command {
             Self::History(args) => args.run(session),
             Self::Rollback(args) => args.run(session),
             Self::Exec(args) => args.run(session),
-            Self::Cordon(args) => args.run(session, UpkeepWish::Cordoned),
-            Self::Uncordon(args) => args.run(session, UpkeepWish::Open),
+            Self::Cordon(args) => args.run(session, MaintenanceMode::Cordoned),
+            Self::Uncordon(args) => args.run(session, MaintenanceMode::Open),
             Self::Drain(args) => args.run(session),
             Self::TakeOver(args) => args.run(session),
             Self::Delete(args) => args.run(session),
@@ -176,8 +176,8 @@ pub(crate) struct NamespaceArg {
 impl NamespaceArg {
     /// Builds a filter for this namespace and, optionally, one application.
     fn filter(&self, app: Option<&str>) -> Result<Filter, Failure> {
-        let app = app.map(checked).transpose()?;
-        Ok(Filter { namespace: Some(checked(&self.namespace)?), app, ..Filter::default() })
+        let app = app.map(parse_arg).transpose()?;
+        Ok(Filter { namespace: Some(parse_arg(&self.namespace)?), app, ..Filter::default() })
     }
 }
 
@@ -193,17 +193,17 @@ pub(crate) struct AppArg {
 
 impl AppArg {
     fn names(&self) -> Result<(Namespace, AppName), Failure> {
-        Ok((checked(&self.namespace.namespace)?, checked(&name_of(&self.object, Kind::App)?)?))
+        Ok((parse_arg(&self.namespace.namespace)?, parse_arg(&name_of(&self.object, Kind::App)?)?))
     }
 }
 
 /// Fetches the object with this name. Fails unless exactly one matches.
-fn one_called<R: Row>(client: &Client, kind: Kind, name: &str) -> Result<R, Failure> {
+fn fetch_by_name<R: Row>(client: &Client, kind: Kind, name: &str) -> Result<R, Failure> {
     let list = client.list::<R>(R::PATH, &Filter::default())?;
-    only(list.items.into_iter().filter(|item| item.is_called(name)).collect(), kind, name)
+    exactly_one(list.items.into_iter().filter(|item| item.matches_name(name)).collect(), kind, name)
 }
 
-fn only<R: Row>(mut found: Vec<R>, kind: Kind, name: &str) -> Result<R, Failure> {
+fn exactly_one<R: Row>(mut found: Vec<R>, kind: Kind, name: &str) -> Result<R, Failure> {
     match (found.len(), found.pop()) {
         (1, Some(only)) => Ok(only),
         (0, _) | (_, None) => {

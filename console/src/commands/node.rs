@@ -3,17 +3,17 @@
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
-use codeco_hub::api::Forgotten;
+use codeco_hub::api::ForgetResponse;
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{ClusterName, NodeName};
 
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
-use crate::object::checked;
+use crate::object::parse_arg;
 use crate::session::{Output, Session};
 
 /// Interval between attempts to forget a node that has left.
-const LOOK: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Subcommands of `node`.
 #[derive(Debug, Subcommand)]
@@ -52,47 +52,49 @@ pub(crate) enum NodeCommand {
 impl NodeCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
-        let (name, forgotten, word, output) = match self {
+        let (name, forgotten, outcome, output) = match self {
             Self::Leave { node, timeout, output } => {
-                let (name, cluster, short) = parts(&node)?;
+                let (name, cluster, short) = parse_node(&node)?;
                 client.leave(&cluster, &short)?;
                 let wait = Duration::from_secs(timeout);
-                (name, forget_in_time(&client, &cluster, &short, wait)?, "left", output)
+                (name, forget_with_retry(&client, &cluster, &short, wait)?, "left", output)
             }
             Self::Forget { node, force, output } => {
-                let (name, cluster, short) = parts(&node)?;
+                let (name, cluster, short) = parse_node(&node)?;
                 (name, client.forget(&cluster, &short, force)?, "forgotten", output)
             }
         };
         session.warn(&forgotten.warnings)?;
         match output.yaml() {
             Some(yaml) => session.write_value(&forgotten, yaml),
-            None => Ok(writeln!(session.stdout, "node/{name} {word}")?),
+            None => Ok(writeln!(session.stdout, "node/{name} {outcome}")?),
         }
     }
 }
 
-fn parts(node: &str) -> Result<(String, ClusterName, NodeName), Failure> {
+fn parse_node(node: &str) -> Result<(String, ClusterName, NodeName), Failure> {
     let name = node.strip_prefix("node/").unwrap_or(node);
     let (cluster, short) = name
         .split_once('/')
         .ok_or_else(|| Failure::usage(format!("{node:?} is no node")).next("write CLUSTER/NODE"))?;
-    Ok((name.to_owned(), checked(cluster)?, checked(short)?))
+    Ok((name.to_owned(), parse_arg(cluster)?, parse_arg(short)?))
 }
 
 /// Retries `forget` for up to `wait`. A node cannot be forgotten until its process has exited, its lease has
 /// been waited out and, if it was the lead, a new lead has been elected.
-fn forget_in_time(
+fn forget_with_retry(
     client: &Client,
     cluster: &ClusterName,
     node: &NodeName,
     wait: Duration,
-) -> Result<Forgotten, Failure> {
+) -> Result<ForgetResponse, Failure> {
     let began = Instant::now();
     loop {
         match client.forget(cluster, node, false) {
-            Err(failure) if began.elapsed() < wait && is_passing(&failure) => std::thread::sleep(LOOK),
-            Err(failure) if is_passing(&failure) => {
+            Err(failure) if began.elapsed() < wait && is_transient(&failure) => {
+                std::thread::sleep(RETRY_INTERVAL)
+            }
+            Err(failure) if is_transient(&failure) => {
                 let message = format!(
                     "node {cluster}/{node} has left, and is not removed yet: {}",
                     failure.body.message
@@ -101,11 +103,12 @@ fn forget_in_time(
                     .about(format!("node/{cluster}/{node}"))
                     .next(format!("codeco node forget {cluster}/{node}")));
             }
-            told => return told,
+            result => return result,
         }
     }
 }
 
-fn is_passing(failure: &Failure) -> bool {
-    [codes::NODE_NOT_FORGOTTEN.word(), codes::NODE_UNREACHABLE.word()].contains(&failure.body.code.as_str())
+fn is_transient(failure: &Failure) -> bool {
+    [codes::NODE_NOT_FORGOTTEN.as_str(), codes::NODE_UNREACHABLE.as_str()]
+        .contains(&failure.body.code.as_str())
 }

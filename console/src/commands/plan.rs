@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use codeco_protocol::api::{PlanView, PlannedAction, PlannedReplica, codes};
 
-use super::manifests::{read_all, text_of};
+use super::manifests::{read_all, to_yaml};
 use crate::failure::{ExitClass, Failure};
 use crate::render::{clean, differences};
 use crate::session::{Output, Session};
@@ -30,7 +30,7 @@ impl PlanArgs {
         let client = session.client()?;
         let mut plans = Vec::new();
         for app in &apps {
-            plans.extend(client.plan(&format!("app/{}", app.metadata.name), &text_of(app)?)?);
+            plans.extend(client.plan(&format!("app/{}", app.metadata.name), &to_yaml(app)?)?);
         }
         match self.output.yaml() {
             Some(yaml) => session.write_value(&plans, yaml)?,
@@ -54,15 +54,15 @@ fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), F
     session.stdout.write_all(differences::lines(&plan.differences).as_bytes())?;
     let mut counts = [0_u32; 5];
     for replica in &plan.replicas {
-        let (at, sign, word) = sign(replica.action);
+        let (at, sign, label) = sign(replica.action);
         counts[at] += 1;
         let place = place(replica);
         let reason =
             if replica.reason.is_empty() { String::new() } else { format!("  ({})", replica.reason) };
-        let line = format!("{sign} {}-{} {word} {place}{reason}", replica.service, replica.index);
+        let line = format!("{sign} {}-{} {label} {place}{reason}", replica.service, replica.index);
         writeln!(session.stdout, "{}", clean(line.trim_end()))?;
         if wide {
-            parts(session, replica)?;
+            print_scores(session, replica)?;
         }
     }
     let [create, change, remove, keep, wait] = counts;
@@ -100,9 +100,9 @@ fn place(replica: &PlannedReplica) -> String {
     }
 }
 
-fn parts(session: &mut Session<'_>, replica: &PlannedReplica) -> Result<(), Failure> {
+fn print_scores(session: &mut Session<'_>, replica: &PlannedReplica) -> Result<(), Failure> {
     for candidate in &replica.candidates {
-        let told = match (&candidate.filtered_by, candidate.total) {
+        let detail = match (&candidate.filtered_by, candidate.total) {
             (Some(why), _) => why.clone(),
             (None, total) => {
                 let parts = candidate.parts.iter().map(|p| format!("{} {:.3}", p.name, p.contribution));
@@ -110,7 +110,7 @@ fn parts(session: &mut Session<'_>, replica: &PlannedReplica) -> Result<(), Fail
                 format!("{:.3} = {}", total.unwrap_or_default(), parts.join(" + "))
             }
         };
-        writeln!(session.stdout, "    {}", clean(&format!("{}: {told}", candidate.name)))?;
+        writeln!(session.stdout, "    {}", clean(&format!("{}: {detail}", candidate.name)))?;
     }
     Ok(())
 }

@@ -9,8 +9,8 @@ use codeco_protocol::api::ClusterView;
 use codeco_protocol::ids::ClusterName;
 
 use crate::failure::Failure;
-use crate::object::checked;
-use crate::render::Width;
+use crate::object::parse_arg;
+use crate::render::TableOptions;
 use crate::render::rebalance::{moves, terms};
 use crate::session::{Output, Session};
 
@@ -36,7 +36,7 @@ pub(crate) struct RebalanceArgs {
 impl RebalanceArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
-        let named = self.clusters.iter().map(|name| checked(name.strip_prefix("cluster/").unwrap_or(name)));
+        let named = self.clusters.iter().map(|name| parse_arg(name.strip_prefix("cluster/").unwrap_or(name)));
         let mut clusters: Vec<ClusterName> = named.collect::<Result<_, _>>()?;
         if clusters.is_empty() {
             let known = client.list::<ClusterView>("clusters", &Filter::default())?;
@@ -61,7 +61,7 @@ impl RebalanceArgs {
 
 fn print(session: &mut Session<'_>, plan: &RebalanceView) -> Result<(), Failure> {
     let (cluster, replicas) = (&plan.cluster, plan.replicas);
-    let width = Width { paint: session.paint, ..Width::default() };
+    let width = TableOptions { paint: session.paint, ..TableOptions::default() };
     let moving: BTreeSet<_> =
         plan.moves.iter().map(|of| (&of.namespace, &of.app, &of.service, of.index)).collect();
     if moving.is_empty() {

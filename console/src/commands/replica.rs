@@ -23,7 +23,7 @@ pub(crate) struct ReplicaArg {
 
 impl ReplicaArg {
     pub(super) fn find(&self, client: &Client) -> Result<ReplicaName, Failure> {
-        let (name, copy) = replica_of(&self.object)?;
+        let (name, copy) = parse_replica(&self.object)?;
         let apps = client.list::<AppView>("apps", &self.namespace.filter(Some(&name))?)?.items;
         let app = apps.into_iter().find(|app| app.name.as_str() == name);
         let app = app.ok_or_else(|| {
@@ -40,7 +40,7 @@ impl ReplicaArg {
                     .next(format!("write {name}/SERVICE, with one of: {}", known.join(", "))));
             }
         };
-        let (service, index) = copy_of(&copy, &services).ok_or_else(|| {
+        let (service, index) = resolve_service_index(&copy, &services).ok_or_else(|| {
             let known: Vec<&str> = services.iter().map(|service| service.as_str()).collect();
             Failure::not_found(format!("service {copy} of app/{name}"))
                 .next(format!("its services: {}", known.join(", ")))
@@ -51,7 +51,7 @@ impl ReplicaArg {
 
 /// Splits the arguments into application and `SERVICE-INDEX`. Accepts `web/edge-2`, `replica/web/edge-2`,
 /// `app/web edge-2` and `app web edge-2`.
-fn replica_of(words: &[String]) -> Result<(String, Option<String>), Failure> {
+fn parse_replica(words: &[String]) -> Result<(String, Option<String>), Failure> {
     let in_one = match words {
         [word] => Some(word.as_str()),
         [kind, word] if Kind::parse(kind) == Ok(Kind::Replica) => Some(word.as_str()),
@@ -77,7 +77,7 @@ fn replica_of(words: &[String]) -> Result<(String, Option<String>), Failure> {
 }
 
 /// Resolves `edge-2` to the service of that name if it exists, and otherwise to replica 2 of `edge`.
-fn copy_of(word: &str, services: &[&ServiceName]) -> Option<(ServiceName, u32)> {
+fn resolve_service_index(word: &str, services: &[&ServiceName]) -> Option<(ServiceName, u32)> {
     let known = |name: &str| services.iter().find(|service| service.as_str() == name).map(|s| (*s).clone());
     if let Some(service) = known(word) {
         return Some((service, 0));
@@ -96,26 +96,30 @@ mod tests {
             ["web/edge-2", "replica/web/edge-2", "replica web/edge-2", "app/web edge-2", "app web edge-2"]
         {
             let words: Vec<String> = text.split(' ').map(ToOwned::to_owned).collect();
-            assert_eq!(replica_of(&words).unwrap(), ("web".to_owned(), Some("edge-2".to_owned())), "{text}");
+            assert_eq!(
+                parse_replica(&words).unwrap(),
+                ("web".to_owned(), Some("edge-2".to_owned())),
+                "{text}"
+            );
         }
         for whole in ["web", "app/web"] {
-            assert_eq!(replica_of(&[whole.to_owned()]).unwrap(), ("web".to_owned(), None));
+            assert_eq!(parse_replica(&[whole.to_owned()]).unwrap(), ("web".to_owned(), None));
         }
         for wrong in ["replica/web", "node/web edge-2", "a/b/c"] {
             let words: Vec<String> = wrong.split(' ').map(ToOwned::to_owned).collect();
-            assert!(replica_of(&words).is_err(), "{wrong}");
+            assert!(parse_replica(&words).is_err(), "{wrong}");
         }
     }
 
     #[test]
     fn copy_is_read_from_the_end_of_the_word_unless_a_service_is_called_so() {
         let (edge, edge_2) = (ServiceName::new("edge").unwrap(), ServiceName::new("edge-2").unwrap());
-        assert_eq!(copy_of("edge-2", &[&edge]), Some((edge.clone(), 2)));
-        assert_eq!(copy_of("edge-2", &[&edge, &edge_2]), Some((edge_2.clone(), 0)));
-        assert_eq!(copy_of("edge-2-1", &[&edge, &edge_2]), Some((edge_2, 1)));
-        assert_eq!(copy_of("edge", &[&edge]), Some((edge.clone(), 0)));
+        assert_eq!(resolve_service_index("edge-2", &[&edge]), Some((edge.clone(), 2)));
+        assert_eq!(resolve_service_index("edge-2", &[&edge, &edge_2]), Some((edge_2.clone(), 0)));
+        assert_eq!(resolve_service_index("edge-2-1", &[&edge, &edge_2]), Some((edge_2, 1)));
+        assert_eq!(resolve_service_index("edge", &[&edge]), Some((edge.clone(), 0)));
         for wrong in ["core", "edge-x", "edge-", "-1"] {
-            assert_eq!(copy_of(wrong, &[&edge]), None, "{wrong}");
+            assert_eq!(resolve_service_index(wrong, &[&edge]), None, "{wrong}");
         }
     }
 }

@@ -6,7 +6,7 @@ use codeco_protocol::api::ShadowView;
 use codeco_protocol::ids::ClusterName;
 
 use crate::failure::Failure;
-use crate::object::checked;
+use crate::object::parse_arg;
 use crate::render;
 use crate::session::{Output, Session};
 
@@ -32,7 +32,7 @@ pub(crate) struct ShadowArgs {
 impl ReportCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let Self::Shadow(ShadowArgs { cluster, output }) = self;
-        let cluster: Option<ClusterName> = cluster.as_deref().map(checked).transpose()?;
+        let cluster: Option<ClusterName> = cluster.as_deref().map(parse_arg).transpose()?;
         let filter = Filter { cluster, ..Filter::default() };
         let list = session.client()?.list::<ShadowView>("shadows", &filter)?;
         session.warn(&list.warnings)?;

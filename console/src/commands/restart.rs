@@ -7,7 +7,7 @@ use super::AppArg;
 use super::apply::print;
 use super::waiting::{WaitArgs, Waiter};
 use crate::failure::Failure;
-use crate::object::checked;
+use crate::object::parse_arg;
 use crate::session::Session;
 
 /// Arguments of `restart`.
@@ -25,10 +25,10 @@ pub(crate) struct RestartArgs {
 impl RestartArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (namespace, name) = self.app.names()?;
-        let request = RestartRequest { service: self.service.as_deref().map(checked).transpose()? };
+        let request = RestartRequest { service: self.service.as_deref().map(parse_arg).transpose()? };
         let client = session.client()?;
         let applied = client.restart(&namespace, &name, &request)?;
         print(session, &applied)?;
-        if self.wait.wait { Waiter::new(&client, &self.wait).ready(session, &applied) } else { Ok(()) }
+        if self.wait.wait { Waiter::new(&client, &self.wait).wait_ready(session, &applied) } else { Ok(()) }
     }
 }

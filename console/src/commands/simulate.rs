@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use codeco_protocol::api::codes;
 use codeco_simulations::fleet::{
-    Batch, Failure as RunFailure, Figure, Outcome, Playing, Progress, Scenario, Settled, Times, builtin,
-    builtin_called, report, run, run_seeds, shrink,
+    Batch, Convergence, Failure as RunFailure, KpiResult, Outcome, Progress, Scenario, SimulationOptions,
+    Times, builtin, builtin_by_name, report, run, run_seeds, shrink,
 };
 use serde::Serialize;
 
@@ -65,41 +65,41 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
 
 /// Result of a simulation, for JSON and YAML output.
 #[derive(Serialize)]
-struct Told {
+struct SimulationSummary {
     scenario: String,
     seeds: (u64, u64),
     digest: String,
     virtual_seconds: f64,
     real_seconds: f64,
-    members_settled: SettledTold,
-    workloads_settled: SettledTold,
-    all_settled: SettledTold,
+    members_settled: ConvergenceSummary,
+    workloads_settled: ConvergenceSummary,
+    all_settled: ConvergenceSummary,
     slowest_seed: u64,
     counts: std::collections::BTreeMap<String, u64>,
-    kpis: Vec<KpiTold>,
+    kpis: Vec<KpiSummary>,
 }
 
 /// Time from the end of the faults until convergence, in seconds.
 #[derive(Serialize)]
-struct SettledTold {
+struct ConvergenceSummary {
     median_seconds: f64,
     worst_seconds: f64,
 }
 
-impl SettledTold {
+impl ConvergenceSummary {
     fn of(times: &Times) -> Self {
         Self { median_seconds: times.quantile(0.5), worst_seconds: times.quantile(1.0) }
     }
 }
 
-fn between(times: &Times) -> String {
-    let SettledTold { median_seconds, worst_seconds } = SettledTold::of(times);
+fn format_convergence(times: &Times) -> String {
+    let ConvergenceSummary { median_seconds, worst_seconds } = ConvergenceSummary::of(times);
     format!("{median_seconds:.1} s and {worst_seconds:.1} s")
 }
 
 /// A key performance indicator of a use case, over all seeds.
 #[derive(Serialize)]
-struct KpiTold {
+struct KpiSummary {
     about: String,
     unit: &'static str,
     median: f64,
@@ -108,9 +108,9 @@ struct KpiTold {
     bound: String,
 }
 
-fn kpis(batch: &Batch) -> Vec<KpiTold> {
+fn kpis(batch: &Batch) -> Vec<KpiSummary> {
     let at = |values: &[f64], at: usize| values.get(at).copied().unwrap_or_default();
-    let told = |(figure, values): &(Figure, Vec<f64>)| KpiTold {
+    let summarize = |(figure, values): &(KpiResult, Vec<f64>)| KpiSummary {
         about: figure.about.clone(),
         unit: figure.unit,
         median: at(values, values.len() / 2),
@@ -118,7 +118,7 @@ fn kpis(batch: &Batch) -> Vec<KpiTold> {
         most: at(values, values.len().saturating_sub(1)),
         bound: figure.bound.clone(),
     };
-    batch.kpis.iter().map(told).collect()
+    batch.kpis.iter().map(summarize).collect()
 }
 
 impl SimulateArgs {
@@ -141,8 +141,8 @@ impl SimulateArgs {
             scenario.fleet.nodes = nodes.div_ceil(scenario.fleet.clusters);
         }
         match &self.seeds {
-            Some(seeds) => self.many(session, &name, &scenario, seeds.clone()),
-            None => self.one(session, &name, &scenario, self.seed.unwrap_or(1)),
+            Some(seeds) => self.run_seed_range(session, &name, &scenario, seeds.clone()),
+            None => self.run_single_seed(session, &name, &scenario, self.seed.unwrap_or(1)),
         }
     }
 
@@ -151,7 +151,7 @@ impl SimulateArgs {
         self.jobs.map_or(cores, usize::from)
     }
 
-    fn one(
+    fn run_single_seed(
         &self,
         session: &mut Session<'_>,
         name: &str,
@@ -159,10 +159,10 @@ impl SimulateArgs {
         seed: u64,
     ) -> Result<(), Failure> {
         let sample_s = if self.report.is_some() { 0.5 } else { 0.0 };
-        let playing = Playing { trace: self.trace, sample_s, planted: None };
+        let playing = SimulationOptions { trace: self.trace, sample_s, planted: None };
         let began = Instant::now();
         let outcome = run(scenario, seed, playing)
-            .map_err(|failure| failed(session, name, scenario, &failure, playing))?;
+            .map_err(|failure| violation_failure(session, name, scenario, &failure, playing))?;
         if let Some(path) = &self.report {
             std::fs::write(path, report(name, seed, scenario, &outcome)).map_err(|error| {
                 Failure::new(ExitClass::Error, codes::OUTPUT, format!("{}: {error}", path.display()))
@@ -174,7 +174,7 @@ impl SimulateArgs {
         self.print(session, name, scenario, &batch, seed..seed + 1, began.elapsed())
     }
 
-    fn many(
+    fn run_seed_range(
         &self,
         session: &mut Session<'_>,
         name: &str,
@@ -190,12 +190,13 @@ impl SimulateArgs {
                 let _ = write!(std::io::stderr(), "\r{}", bar(progress, total, began.elapsed()));
             }
         };
-        let playing = Playing::default();
+        let playing = SimulationOptions::default();
         let played = run_seeds(scenario, seeds.clone(), self.jobs(), playing, &progress);
         if is_terminal {
             writeln!(session.stderr)?;
         }
-        let batch = played.map_err(|failure| failed(session, name, scenario, &failure, playing))?;
+        let batch =
+            played.map_err(|failure| violation_failure(session, name, scenario, &failure, playing))?;
         self.print(session, name, scenario, &batch, seeds, began.elapsed())?;
         let missing = batch.counts.missing(scenario);
         if missing.is_empty() {
@@ -219,22 +220,22 @@ impl SimulateArgs {
         seeds: Range<u64>,
         took: Duration,
     ) -> Result<(), Failure> {
-        let Settled { members, workloads, all } = &batch.settled;
+        let Convergence { members, workloads, all } = &batch.settled;
         if let Some(yaml) = self.output.yaml() {
-            let told = Told {
+            let summary = SimulationSummary {
                 scenario: name.to_owned(),
                 seeds: (seeds.start, seeds.end),
                 digest: format!("{:016x}", batch.digest),
                 virtual_seconds: batch.played_s,
                 real_seconds: took.as_secs_f64(),
-                members_settled: SettledTold::of(members),
-                workloads_settled: SettledTold::of(workloads),
-                all_settled: SettledTold::of(all),
+                members_settled: ConvergenceSummary::of(members),
+                workloads_settled: ConvergenceSummary::of(workloads),
+                all_settled: ConvergenceSummary::of(all),
                 slowest_seed: batch.slowest,
                 counts: batch.counts.lines().into_iter().collect(),
                 kpis: kpis(batch),
             };
-            return session.write_value(&told, yaml);
+            return session.write_value(&summary, yaml);
         }
         write!(session.stdout, "{}", batch.counts)?;
         let fleet = &scenario.fleet;
@@ -247,7 +248,7 @@ impl SimulateArgs {
             seeds.end - seeds.start,
             batch.digest
         )?;
-        for KpiTold { about, unit, median, least, most, bound } in kpis(batch) {
+        for KpiSummary { about, unit, median, least, most, bound } in kpis(batch) {
             writeln!(
                 session.stdout,
                 "KPI {about}: {median:.2} {unit} in the median, {least:.2} to {most:.2}; wanted {bound}"
@@ -257,9 +258,9 @@ impl SimulateArgs {
             session.stdout,
             "after the last fault, in the median and at worst: members see each other as they are within {}; \
              all replicas run as they should within {}; everybody knows the last word of everybody else within {} (seed {})",
-            between(members),
-            between(workloads),
-            between(all),
+            format_convergence(members),
+            format_convergence(workloads),
+            format_convergence(all),
             batch.slowest
         )?;
         writeln!(
@@ -279,7 +280,7 @@ impl SimulateArgs {
 }
 
 fn read(name: &str) -> Result<Scenario, Failure> {
-    let known = builtin_called(name).filter(|_| !Path::new(name).exists());
+    let known = builtin_by_name(name).filter(|_| !Path::new(name).exists());
     let read = known.unwrap_or_else(|| Scenario::read(Path::new(name)));
     read.map_err(|error| {
         Failure::new(ExitClass::Usage, codes::SCENARIO_INVALID, error.to_string())
@@ -297,8 +298,8 @@ fn as_batch(outcome: Outcome, seed: u64) -> Batch {
         counts: outcome.counts,
         ..Batch::default()
     };
-    batch.take_settled(&outcome.settled);
-    batch.take_kpis(&outcome.kpis);
+    batch.add_convergence_times(&outcome.settled);
+    batch.add_kpis(&outcome.kpis);
     batch
 }
 
@@ -318,17 +319,17 @@ fn bar(progress: Progress, total: u64, took: Duration) -> String {
 }
 
 /// Builds the error for a violated invariant, with a replay command and a shrunk scenario that also fails.
-fn failed(
+fn violation_failure(
     session: &mut Session<'_>,
     name: &str,
     scenario: &Scenario,
     failure: &RunFailure,
-    playing: Playing,
+    playing: SimulationOptions,
 ) -> Failure {
     let seed = failure.seed;
     let replay = format!("codeco simulate {name} --seed {seed} --trace");
     let broken = format!("seed {seed}, after {:.1} s: {}", failure.at_s, failure.violation);
-    let told =
+    let error =
         Failure::new(ExitClass::Error, codes::PROMISE_BROKEN, &broken).about(format!("scenario/{name}"));
     // Write errors are ignored: the failure is returned even if stderr is closed.
     for line in &failure.tail[failure.tail.len().saturating_sub(TAIL)..] {
@@ -340,20 +341,23 @@ fn failed(
 replay: {replay}
 looking for a smaller scenario; Ctrl-C ends that"
     );
-    let smaller = shrink(scenario, failure, Playing { trace: false, ..playing }).and_then(|shrunk| {
-        let base =
-            Path::new(name).file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-        let path = PathBuf::from(format!("shrunk-{base}-{seed}.toml"));
-        let text = shrunk.scenario.to_toml().ok()?;
-        std::fs::write(&path, text).ok()?;
-        let acts = shrunk.scenario.acts.len();
-        let fleet = &shrunk.scenario.fleet;
-        Some(format!(
-            "codeco simulate {} --seed {seed} --trace: {acts} acts, {} clusters of {} nodes",
-            path.display(),
-            fleet.clusters,
-            fleet.nodes
-        ))
-    });
-    told.next(smaller.map_or_else(|| replay.clone(), |smaller| format!("{replay}; smaller: {smaller}")))
+    let smaller =
+        shrink(scenario, failure, SimulationOptions { trace: false, ..playing }).and_then(|shrunk| {
+            let base = Path::new(name)
+                .file_stem()
+                .map(|stem| stem.to_string_lossy().into_owned())
+                .unwrap_or_default();
+            let path = PathBuf::from(format!("shrunk-{base}-{seed}.toml"));
+            let text = shrunk.scenario.to_toml().ok()?;
+            std::fs::write(&path, text).ok()?;
+            let acts = shrunk.scenario.acts.len();
+            let fleet = &shrunk.scenario.fleet;
+            Some(format!(
+                "codeco simulate {} --seed {seed} --trace: {acts} acts, {} clusters of {} nodes",
+                path.display(),
+                fleet.clusters,
+                fleet.nodes
+            ))
+        });
+    error.next(smaller.map_or_else(|| replay.clone(), |smaller| format!("{replay}; smaller: {smaller}")))
 }

@@ -5,7 +5,7 @@ use codeco_protocol::ids::AppName;
 
 use super::NamespaceArg;
 use crate::failure::Failure;
-use crate::object::{Kind, checked, name_of};
+use crate::object::{Kind, name_of, parse_arg};
 use crate::session::Session;
 
 /// Arguments of `take-over`.
@@ -20,8 +20,8 @@ pub(crate) struct TakeOverArgs {
 
 impl TakeOverArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let name: AppName = checked(&name_of(&self.object, Kind::App)?)?;
-        session.client()?.take_over(&checked(&self.namespace.namespace)?, &name)?;
+        let name: AppName = parse_arg(&name_of(&self.object, Kind::App)?)?;
+        session.client()?.take_over(&parse_arg(&self.namespace.namespace)?, &name)?;
         Ok(writeln!(
             session.stdout,
             "app/{name} taken over: what runs is left alone; apply or delete it here from now on"

@@ -14,7 +14,7 @@ use crate::render::numbers::seconds;
 use crate::session::Session;
 
 /// Interval between polls.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The `--wait` and `--timeout` options.
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ pub(super) struct Waiter<'a> {
 /// The result of one poll.
 enum State {
     Done,
-    Waits(String),
+    Pending(String),
     /// Waiting longer cannot help.
     Stuck(String),
 }
@@ -48,30 +48,30 @@ impl<'a> Waiter<'a> {
     }
 
     /// Waits until no application of this name is being deleted.
-    pub(super) fn gone(
+    pub(super) fn wait_deleted(
         &self,
         session: &mut Session<'_>,
         namespace: &Namespace,
         name: &AppName,
     ) -> Result<(), Failure> {
-        self.until(session, namespace, name, |app, replicas| match app {
+        self.poll_until(session, namespace, name, |app, replicas| match app {
             Some(app) if app.phase == AppPhase::Deleting => {
-                State::Waits(format!("is being deleted; replicas left: {}", replicas.len()))
+                State::Pending(format!("is being deleted; replicas left: {}", replicas.len()))
             }
             _ => State::Done,
         })
     }
 
     /// Waits until every replica serves under the applied specification or a later one, or has finished.
-    pub(super) fn ready(&self, session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
-        self.until(session, &applied.namespace, &applied.name, |app, replicas| match app {
+    pub(super) fn wait_ready(&self, session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
+        self.poll_until(session, &applied.namespace, &applied.name, |app, replicas| match app {
             Some(app) if app.phase != AppPhase::Deleting => readiness(app, replicas, applied.generation),
             _ => State::Stuck("was deleted meanwhile".to_owned()),
         })?;
         Ok(writeln!(session.stdout, "app/{} ready", applied.name)?)
     }
 
-    fn until(
+    fn poll_until(
         &self,
         session: &mut Session<'_>,
         namespace: &Namespace,
@@ -80,18 +80,18 @@ impl<'a> Waiter<'a> {
     ) -> Result<(), Failure> {
         let filter =
             Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
-        let look = || {
+        let poll = || {
             let apps = self.client.list::<AppView>("apps", &filter)?;
             let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
             Ok::<_, Failure>(match (apps.items.first(), apps.warnings.first()) {
-                (None, Some(silent)) => State::Waits(format!("is not known: {silent}")),
+                (None, Some(silent)) => State::Pending(format!("is not known: {silent}")),
                 (app, _) => state(app, &replicas),
             })
         };
         let describe = format!("`codeco describe app/{name} -n {namespace}` shows its replicas and events");
-        let mut told = String::new();
+        let mut last_reported = String::new();
         loop {
-            let why = match look() {
+            let why = match poll() {
                 Ok(State::Done) => return Ok(()),
                 Ok(State::Stuck(why)) => {
                     return Err(Failure::new(
@@ -101,7 +101,7 @@ impl<'a> Waiter<'a> {
                     )
                     .next(describe));
                 }
-                Ok(State::Waits(why)) => why,
+                Ok(State::Pending(why)) => why,
                 Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
                     format!("is not known: {}", failure.body.message)
                 }
@@ -111,11 +111,11 @@ impl<'a> Waiter<'a> {
                 let message = format!("after {} s app/{name} {why}", self.timeout.as_secs());
                 return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message).next(describe));
             }
-            if why != told {
+            if why != last_reported {
                 writeln!(session.stderr, "app/{name} {}", clean(&why))?;
-                told = why;
+                last_reported = why;
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -142,5 +142,5 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State 
     let first =
         open().min_by_key(|replica| (replica.phase == ReplicaPhase::Stopping, replica.message.is_empty()));
     let why = first.map_or_else(|| "copies are being replaced".to_owned(), named);
-    State::Waits(format!("has {} of {} replicas ready; {why}", app.replicas_ready, app.replicas_wanted))
+    State::Pending(format!("has {} of {} replicas ready; {why}", app.replicas_ready, app.replicas_wanted))
 }

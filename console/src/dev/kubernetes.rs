@@ -7,7 +7,7 @@ use std::time::Instant;
 use codeco_protocol::api::codes;
 
 use crate::failure::{ExitClass, Failure};
-use crate::kubernetes::{Cluster, KubernetesError, PlayedNode, Tools, merged_kubeconfig};
+use crate::kubernetes::{Cluster, KubernetesError, KwokNode, Tools, merged_kubeconfig};
 use crate::local::LocalFleet;
 use crate::session::Session;
 
@@ -35,19 +35,19 @@ impl Kubernetes {
         session: &mut Session<'_>,
     ) -> Result<Self, Failure> {
         // A failure to print progress is not a reason to stop.
-        let tools = Tools::ready(&mut |what| drop(writeln!(session.stdout, "{what}")));
+        let tools = Tools::find_or_build(&mut |what| drop(writeln!(session.stdout, "{what}")));
         let tools = tools.map_err(|e| failed(&e))?;
         let began = Instant::now();
         let folder = state.join("kubernetes");
         let start = |name: &str| Cluster::start(&tools, &folder.join(name), name);
         let run = || {
             let management = start(MANAGEMENT)?;
-            management.define_apps()?;
+            management.install_crds()?;
             let mut all = vec![management];
             for number in 1..=clusters {
                 let cluster = start(&format!("edge-{number}"))?;
-                cluster.define_apps()?;
-                cluster.add_nodes(&(1..=nodes).map(played).collect::<Vec<_>>())?;
+                cluster.install_crds()?;
+                cluster.add_nodes(&(1..=nodes).map(fake_node).collect::<Vec<_>>())?;
                 all.push(cluster);
             }
             let kubeconfig = folder.join("kubeconfig");
@@ -57,7 +57,7 @@ impl Kubernetes {
         let this = run().map_err(|e| failed(&e))?;
         for cluster in &this.clusters {
             if cluster.name() == MANAGEMENT {
-                fleet.tell_hub(format!("--kubeconfig={}", cluster.kubeconfig().display()).into());
+                fleet.add_hub_arg(format!("--kubeconfig={}", cluster.kubeconfig().display()).into());
             } else {
                 fleet.run_pods(cluster.name(), &cluster.kubeconfig());
             }
@@ -87,6 +87,6 @@ impl Kubernetes {
     }
 }
 
-fn played(number: u32) -> PlayedNode {
-    PlayedNode { name: format!("node-{number}"), labels: Vec::new(), cpu: "4".into(), memory: "4Gi".into() }
+fn fake_node(number: u32) -> KwokNode {
+    KwokNode { name: format!("node-{number}"), labels: Vec::new(), cpu: "4".into(), memory: "4Gi".into() }
 }

@@ -1,8 +1,8 @@
 //! `codeco dev`: a whole fleet on this machine, in one command.
 
-mod beside;
 mod kubernetes;
 mod screen;
+mod shadow;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use codeco_protocol::api::{AppView, NodeView, ReplicaView, codes};
 use crate::client::Client;
 use crate::contexts::{self, Context};
 use crate::failure::{ExitClass, Failure};
-use crate::local::{Died, LocalError, LocalFleet, LocalOptions, RuntimeKind, describe};
+use crate::local::{ExitedProcess, LocalError, LocalFleet, LocalOptions, RuntimeKind, describe};
 use crate::session::Session;
 use kubernetes::Kubernetes;
 use screen::Screen;
@@ -30,7 +30,7 @@ const POD_EXAMPLE: &str = include_str!("../../../deploy/examples/smart-buildings
 /// Maximum time to wait for the example to become ready.
 const EXAMPLE_DEADLINE: Duration = Duration::from_secs(30);
 /// Interval between polls of the fleet's state.
-const LOOK: Duration = Duration::from_millis(1_000);
+const POLL_INTERVAL: Duration = Duration::from_millis(1_000);
 
 /// The runtime that runs replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -96,7 +96,7 @@ impl DevCommand {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let stop = stop_flag()?;
         if let Some(kubeconfig) = &self.kubeconfig {
-            return beside::watch_cluster(kubeconfig, self.once, &stop, session);
+            return shadow::watch_cluster(kubeconfig, self.once, &stop, session);
         }
         let clusters = self.clusters.unwrap_or(if self.kubernetes { 3 } else { 2 });
         let state = self.state.clone().unwrap_or_else(default_state);
@@ -160,8 +160,8 @@ impl DevCommand {
         Ok(())
     }
 
-    /// Applies the example to an empty fleet, and waits until it is ready. A fleet that has applications is left as it
-    /// is.
+    /// Applies the example to an empty fleet, and waits until it is ready. A fleet that has applications is
+    /// left as it is.
     fn place_example(
         &self,
         client: &Client,
@@ -218,15 +218,18 @@ impl DevCommand {
         session: &mut Session<'_>,
     ) -> Result<(), Failure> {
         let mut screen = Screen::new(session.paint);
-        let mut due: Vec<(Instant, Died)> = Vec::new();
-        let mut next_look = Instant::now();
+        let mut due: Vec<(Instant, ExitedProcess)> = Vec::new();
+        let mut next_poll = Instant::now();
         while !stop.load(Ordering::Acquire) {
             for died in fleet.reap() {
                 let again = match self.restart_after {
                     0 => "it stays down".to_owned(),
                     seconds => format!("it is started again in {seconds} s"),
                 };
-                screen.say(session, &format!("{} died by {}; {again}", died.name, describe(died.status)))?;
+                screen.print_line(
+                    session,
+                    &format!("{} died by {}; {again}", died.name, describe(died.status)),
+                )?;
                 if self.restart_after > 0 {
                     due.push((Instant::now() + Duration::from_secs(self.restart_after), died));
                 }
@@ -239,18 +242,18 @@ impl DevCommand {
                     Some(at) => fleet.start_agent(at),
                     None => fleet.start_hub(),
                 };
-                let said = match started {
+                let message = match started {
                     Ok(()) => format!("{} is started again", died.name),
                     Err(error) => {
                         due.push((now + Duration::from_secs(self.restart_after), died.clone()));
                         format!("{} could not be started again: {error}", died.name)
                     }
                 };
-                screen.say(session, &said)?;
+                screen.print_line(session, &message)?;
             }
-            if next_look <= now {
-                next_look = now + LOOK;
-                screen.show(session, look(client).as_ref())?;
+            if next_poll <= now {
+                next_poll = now + POLL_INTERVAL;
+                screen.show(session, fetch_state(client).as_ref())?;
             }
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -259,7 +262,7 @@ impl DevCommand {
 }
 
 /// Fetches the current nodes and replicas. Returns `None` if the hub does not respond.
-fn look(client: &Client) -> Option<(Vec<NodeView>, Vec<ReplicaView>)> {
+fn fetch_state(client: &Client) -> Option<(Vec<NodeView>, Vec<ReplicaView>)> {
     let nodes = client.list::<NodeView>("nodes", &Filter::default()).ok()?.items;
     let replicas = client.list::<ReplicaView>("replicas", &Filter::default()).ok()?.items;
     Some((nodes, replicas))
@@ -274,7 +277,7 @@ fn hints(
     let command = crate::own_command()?;
     let words: Vec<String> = command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let codeco = words.join(" ");
-    let (nodes, replicas) = look(client).unwrap_or_default();
+    let (nodes, replicas) = fetch_state(client).unwrap_or_default();
     let place = |of: &ReplicaView| Some(format!("{}/{}", of.cluster.as_ref()?, of.node.as_ref()?));
     let busy: Vec<String> = replicas.iter().filter_map(place).collect();
     // Prefer a node that is not the lead. In a two-node cluster only the lead votes, so its work cannot move

@@ -21,7 +21,7 @@ impl Screen {
     }
 
     /// Prints a line above the table.
-    pub(super) fn say(&mut self, session: &mut Session<'_>, line: &str) -> Result<(), Failure> {
+    pub(super) fn print_line(&mut self, session: &mut Session<'_>, line: &str) -> Result<(), Failure> {
         self.clear(session)?;
         writeln!(session.stdout, "{line}")?;
         session.stdout.flush()?;

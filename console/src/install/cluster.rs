@@ -12,13 +12,13 @@ use kube::{Client, Config};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::objects::Part;
+use super::objects::InstallComponent;
 use crate::failure::{ExitClass, Failure};
 
 /// Timeout of one request.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between polls of the pods' status.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A blocking client for the target cluster.
 pub(super) struct Cluster {
@@ -28,14 +28,14 @@ pub(super) struct Cluster {
 }
 
 /// The result of applying one object.
-pub(super) struct Done {
+pub(super) struct ApplyOutcome {
     object: String,
-    what: &'static str,
+    change: &'static str,
 }
 
-impl fmt::Display for Done {
+impl fmt::Display for ApplyOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.object, self.what)
+        write!(f, "{} {}", self.object, self.change)
     }
 }
 
@@ -76,12 +76,12 @@ impl Cluster {
         &self.name
     }
 
-    fn answer<T>(
+    fn request<T>(
         &self,
         object: &str,
         asked: impl Future<Output = Result<T, kube::Error>>,
     ) -> Result<T, Failure> {
-        match self.runtime.block_on(async { tokio::time::timeout(ANSWER_MAX, asked).await }) {
+        match self.runtime.block_on(async { tokio::time::timeout(REQUEST_TIMEOUT, asked).await }) {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(kube::Error::Api(status))) if status.code == 409 => {
                 let what = format!("{object}: somebody else has set it otherwise: {}", status.message);
@@ -89,12 +89,17 @@ impl Cluster {
             }
             Ok(Err(kube::Error::Api(status))) => Err(failed(format!("{object}: {}", status.message))),
             Ok(Err(error)) => Err(failed(format!("{object}: {} cannot be asked: {error}", self.name))),
-            Err(_) => Err(failed(format!("{object}: no answer of {} in {ANSWER_MAX:?}", self.name))),
+            Err(_) => Err(failed(format!("{object}: no answer of {} in {REQUEST_TIMEOUT:?}", self.name))),
         }
     }
 
     /// Applies an object with server-side apply, or only validates it in a dry run.
-    pub(super) fn apply(&self, object: &Value, manager: &str, trial: bool) -> Result<Done, Failure> {
+    pub(super) fn apply(
+        &self,
+        object: &Value,
+        manager: &str,
+        dry_run: bool,
+    ) -> Result<ApplyOutcome, Failure> {
         let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let (kind, name) = (text("/kind"), text("/metadata/name"));
         let resource = resource(text("/apiVersion"), kind);
@@ -106,15 +111,15 @@ impl Cluster {
                 let namespaces =
                     Api::<DynamicObject>::all_with(self.client.clone(), &self::resource("v1", "Namespace"));
                 // In a dry run the namespace may not exist yet. The object is then validated in `default`.
-                let is_there = !trial || self.answer(&called, namespaces.get_opt(namespace))?.is_some();
+                let is_there = !dry_run || self.request(&called, namespaces.get_opt(namespace))?.is_some();
                 let namespace = if is_there { namespace } else { "default" };
                 object["metadata"]["namespace"] = namespace.into();
                 Api::namespaced_with(self.client.clone(), namespace, &resource)
             }
         };
-        let before = self.answer(&called, api.get_metadata_opt(name))?;
-        let parameters = PatchParams { dry_run: trial, ..PatchParams::apply(manager) };
-        let after = self.answer(&called, api.patch(name, &parameters, &Patch::Apply(&object)))?;
+        let before = self.request(&called, api.get_metadata_opt(name))?;
+        let parameters = PatchParams { dry_run, ..PatchParams::apply(manager) };
+        let after = self.request(&called, api.patch(name, &parameters, &Patch::Apply(&object)))?;
         let what = match before {
             None => "is new",
             Some(before) if before.metadata.resource_version == after.metadata.resource_version => {
@@ -122,60 +127,60 @@ impl Cluster {
             }
             Some(_) => "is changed",
         };
-        Ok(Done { object: called, what })
+        Ok(ApplyOutcome { object: called, change: what })
     }
 
     /// Returns the number of nodes.
     pub(super) fn count_nodes(&self) -> Result<u32, Failure> {
         let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &resource("v1", "Node"));
-        let nodes = self.answer("nodes", api.list_metadata(&ListParams::default()))?;
+        let nodes = self.request("nodes", api.list_metadata(&ListParams::default()))?;
         Ok(u32::try_from(nodes.items.len()).unwrap_or(u32::MAX))
     }
 
     /// Waits until all pods of a component are ready, and reports each change in progress.
     pub(super) fn wait(
         &self,
-        part: Part,
+        part: InstallComponent,
         namespace: &str,
         limit: Duration,
-        say: &mut dyn FnMut(&str) -> Result<(), Failure>,
+        report: &mut dyn FnMut(&str) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (kind, name) = match part {
-            Part::Hub => ("StatefulSet", "codeco-hub"),
-            Part::Agent => ("DaemonSet", "codeco-node-agent"),
+            InstallComponent::Hub => ("StatefulSet", "codeco-hub"),
+            InstallComponent::Agent => ("DaemonSet", "codeco-node-agent"),
         };
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.client.clone(), namespace, &resource("apps/v1", kind));
-        let (began, mut told) = (Instant::now(), String::new());
+        let (began, mut last_reported) = (Instant::now(), String::new());
         loop {
-            let found = self.answer(name, api.get(name))?;
+            let found = self.request(name, api.get(name))?;
             let (ready, wanted) = progress(&serde_json::to_value(&found).unwrap_or_default());
             let now = format!("{ready} of {wanted} pods ready");
-            if now != told {
-                say(&now)?;
-                told = now;
+            if now != last_reported {
+                report(&now)?;
+                last_reported = now;
             }
             if wanted > 0 && ready == wanted {
                 return Ok(());
             }
             if began.elapsed() > limit {
-                let why = self.trouble(namespace, name).unwrap_or_default();
-                let what = format!("{told} after {} s{why}", limit.as_secs());
+                let why = self.first_waiting_reason(namespace, name).unwrap_or_default();
+                let what = format!("{last_reported} after {} s{why}", limit.as_secs());
                 let next = format!("kubectl -n {namespace} describe pods -l app.kubernetes.io/name={name}");
                 return Err(Failure::new(ExitClass::Timeout, codes::INSTALL_FAILED, what).next(next));
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Returns the reason why the first blocked pod is waiting.
-    fn trouble(&self, namespace: &str, name: &str) -> Option<String> {
+    fn first_waiting_reason(&self, namespace: &str, name: &str) -> Option<String> {
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.client.clone(), namespace, &resource("v1", "Pod"));
         let ours = ListParams::default().labels(&format!("app.kubernetes.io/name={name}"));
-        let pods = self.answer("pods", api.list(&ours)).ok()?;
+        let pods = self.request("pods", api.list(&ours)).ok()?;
         pods.items.iter().find_map(|pod| {
-            let why = waits_for(&pod.data["status"])?;
+            let why = waiting_reason(&pod.data["status"])?;
             Some(format!("; {}: {why}", pod.metadata.name.as_deref().unwrap_or_default()))
         })
     }
@@ -196,7 +201,7 @@ fn progress(set: &Value) -> (i64, i64) {
     (ready.min(updated), wanted)
 }
 
-fn waits_for(status: &Value) -> Option<String> {
+fn waiting_reason(status: &Value) -> Option<String> {
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| status[list].as_array());
     let containers = lists.into_iter().flatten().flatten();
     let waiting = containers.filter_map(|container| container.pointer("/state/waiting"));
@@ -205,8 +210,8 @@ fn waits_for(status: &Value) -> Option<String> {
     waiting.chain(unscheduled).find_map(|why| {
         let text = |field: &str| why[field].as_str().unwrap_or_default().to_owned();
         let (reason, message) = (text("reason"), text("message"));
-        let is_told = !matches!(reason.as_str(), "" | "ContainerCreating" | "PodInitializing");
-        is_told.then(|| if message.is_empty() { reason } else { format!("{reason}: {message}") })
+        let is_problem = !matches!(reason.as_str(), "" | "ContainerCreating" | "PodInitializing");
+        is_problem.then(|| if message.is_empty() { reason } else { format!("{reason}: {message}") })
     })
 }
 
@@ -228,7 +233,7 @@ mod tests {
         set["status"]["updatedNumberScheduled"] = 1.into();
         assert_eq!(progress(&set), (1, 3));
         let status = json!({ "containerStatuses": [{ "state": { "waiting": { "reason": "ImagePullBackOff", "message": "no such image" } } }] });
-        assert_eq!(waits_for(&status).unwrap(), "ImagePullBackOff: no such image");
-        assert_eq!(waits_for(&json!({ "containerStatuses": [{ "state": { "running": {} } }] })), None);
+        assert_eq!(waiting_reason(&status).unwrap(), "ImagePullBackOff: no such image");
+        assert_eq!(waiting_reason(&json!({ "containerStatuses": [{ "state": { "running": {} } }] })), None);
     }
 }

@@ -24,7 +24,7 @@ use crate::failure::Failure;
 use crate::render::numbers::seconds;
 use crate::session::Session;
 use cluster::Cluster;
-use objects::{Part, Wish};
+use objects::{InstallComponent, InstallSettings};
 
 /// Subcommands of `install`.
 #[derive(Debug, Subcommand)]
@@ -138,7 +138,7 @@ impl InstallCommand {
 }
 
 impl TargetArgs {
-    fn wish(&self) -> Result<Wish, Failure> {
+    fn install_settings(&self) -> Result<InstallSettings, Failure> {
         let settings = self.settings.iter().map(|text| match text.split_once('=') {
             Some((name, value)) if name.starts_with("CODECO_") => Ok((name.to_owned(), value.to_owned())),
             _ => Err(Failure::usage(format!("--set {text:?}: expected CODECO_NAME=VALUE"))
@@ -146,7 +146,7 @@ impl TargetArgs {
         });
         let settings = settings.collect::<Result<_, _>>()?;
         let (namespace, image) = (self.namespace.clone(), self.image.clone());
-        Ok(Wish { namespace, image, settings, service: None, token: None })
+        Ok(InstallSettings { namespace, image, settings, service: None, token: None })
     }
 
     fn connect(&self) -> Result<Cluster, Failure> {
@@ -154,8 +154,13 @@ impl TargetArgs {
     }
 
     /// Prints the objects, or applies them and waits for the pods. Returns `true` if the pods are running.
-    fn carry_out(&self, part: Part, wish: &Wish, session: &mut Session<'_>) -> Result<bool, Failure> {
-        let objects = objects::of(part, wish)?;
+    fn install(
+        &self,
+        part: InstallComponent,
+        settings: &InstallSettings,
+        session: &mut Session<'_>,
+    ) -> Result<bool, Failure> {
+        let objects = objects::render(part, settings)?;
         if let Some(output) = self.output {
             let yaml = output == Format::Yaml;
             for object in &objects {
@@ -178,7 +183,9 @@ impl TargetArgs {
             return Ok(false);
         }
         let limit = Duration::from_secs(self.timeout);
-        cluster.wait(part, &self.namespace, limit, &mut |told| Ok(writeln!(session.stdout, "  {told}")?))?;
+        cluster.wait(part, &self.namespace, limit, &mut |progress| {
+            Ok(writeln!(session.stdout, "  {progress}")?)
+        })?;
         Ok(true)
     }
 }
@@ -203,8 +210,8 @@ impl HubArgs {
             Expose::NodePort => "NodePort",
             Expose::LoadBalancer => "LoadBalancer",
         };
-        let wish = Wish { service: Some(service), ..self.target.wish()? };
-        if !self.target.carry_out(Part::Hub, &wish, session)? {
+        let settings = InstallSettings { service: Some(service), ..self.target.install_settings()? };
+        if !self.target.install(InstallComponent::Hub, &settings, session)? {
             return Ok(());
         }
         let namespace = &self.target.namespace;
@@ -232,7 +239,7 @@ fn read_token(path: &std::path::Path, session: &mut Session<'_>) -> Result<Strin
     Ok(text.to_owned())
 }
 
-fn hubs(addresses: &[SocketAddr]) -> (String, String) {
+fn hubs_setting(addresses: &[SocketAddr]) -> (String, String) {
     let all: Vec<String> = addresses.iter().map(ToString::to_string).collect();
     ("CODECO_HUBS".to_owned(), all.join(","))
 }
@@ -240,10 +247,10 @@ fn hubs(addresses: &[SocketAddr]) -> (String, String) {
 impl AgentArgs {
     fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         check_context(session)?;
-        let mut wish = self.target.wish()?;
-        wish.settings.push(hubs(&self.hubs));
-        wish.token = self.token.as_deref().map(|path| read_token(path, session)).transpose()?;
-        if self.target.carry_out(Part::Agent, &wish, session)? {
+        let mut install = self.target.install_settings()?;
+        install.settings.push(hubs_setting(&self.hubs));
+        install.token = self.token.as_deref().map(|path| read_token(path, session)).transpose()?;
+        if self.target.install(InstallComponent::Agent, &install, session)? {
             writeln!(session.stdout, "\nThe agents run. Next:\n  codeco get nodes")?;
         }
         Ok(())
@@ -252,7 +259,7 @@ impl AgentArgs {
 
 impl JoinArgs {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let mut wish = self.target.wish()?;
+        let mut install = self.target.install_settings()?;
         let is_trial = self.target.dry_run || self.target.output.is_some();
         let mut addresses = self.hubs.clone();
         if !is_trial {
@@ -262,18 +269,18 @@ impl JoinArgs {
             };
             let made = self.token(nodes, session)?;
             if addresses.is_empty() {
-                let told = made.hubs.iter().filter_map(|hub| hub.parse::<SocketAddr>().ok());
-                addresses.extend(told.filter(|hub| !hub.ip().is_unspecified()));
+                let advertised = made.hubs.iter().filter_map(|hub| hub.parse::<SocketAddr>().ok());
+                addresses.extend(advertised.filter(|hub| !hub.ip().is_unspecified()));
             }
-            wish.token = Some(made.token);
+            install.token = Some(made.token);
             writeln!(session.stdout, "cluster {}: a token for {nodes} nodes, for a day", self.cluster)?;
         }
         if addresses.is_empty() {
             return Err(Failure::usage("the hub does not know at which address this cluster reaches it")
                 .next("name it: --hub IP:PORT, such as that of its Service; nothing was installed"));
         }
-        wish.settings.push(hubs(&addresses));
-        if self.target.carry_out(Part::Agent, &wish, session)? {
+        install.settings.push(hubs_setting(&addresses));
+        if self.target.install(InstallComponent::Agent, &install, session)? {
             let cluster = &self.cluster;
             writeln!(
                 session.stdout,
@@ -293,7 +300,7 @@ impl JoinArgs {
             members: Some(nodes),
         };
         match client.create_token(&request) {
-            Err(refused) if refused.body.code == codes::ELECTORATE_EXISTS.word() => {
+            Err(refused) if refused.body.code == codes::ELECTORATE_EXISTS.as_str() => {
                 request.founds = false;
                 client.create_token(&request)
             }

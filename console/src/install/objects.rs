@@ -16,14 +16,14 @@ const TOKEN_SECRET: &str = "codeco-join";
 
 /// The component to install.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum InstallComponent {
     /// A hub.
     Hub,
     /// An agent on each node.
     Agent,
 }
 
-impl Part {
+impl InstallComponent {
     /// Returns the field manager for server-side apply. Each component has its own, because both may share a
     /// namespace.
     pub(super) fn manager(self) -> &'static str {
@@ -36,7 +36,7 @@ impl Part {
 
 /// The user's settings for an installation.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Wish {
+pub(super) struct InstallSettings {
     pub(super) namespace: String,
     pub(super) image: Option<String>,
     /// Environment variables of the program.
@@ -48,51 +48,51 @@ pub(super) struct Wish {
 }
 
 /// Returns the objects in the order in which they must be applied.
-pub(super) fn of(part: Part, wish: &Wish) -> Result<Vec<Value>, Failure> {
+pub(super) fn render(part: InstallComponent, install: &InstallSettings) -> Result<Vec<Value>, Failure> {
     let (text, labels) = match part {
-        Part::Hub => (HUB, json!({})),
+        InstallComponent::Hub => (HUB, json!({})),
         // Agents keep their state in a host directory, which the stricter Pod Security profiles forbid.
-        Part::Agent => (AGENT, json!({ "pod-security.kubernetes.io/enforce": "privileged" })),
+        InstallComponent::Agent => (AGENT, json!({ "pod-security.kubernetes.io/enforce": "privileged" })),
     };
     let mut objects = vec![json!({
-        "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": wish.namespace, "labels": labels },
+        "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": install.namespace, "labels": labels },
     })];
-    if let Some(token) = &wish.token {
+    if let Some(token) = &install.token {
         objects.push(json!({
             "apiVersion": "v1",
             "kind": "Secret",
-            "metadata": { "name": TOKEN_SECRET, "namespace": wish.namespace },
+            "metadata": { "name": TOKEN_SECRET, "namespace": install.namespace },
             "data": { "token": STANDARD.encode(token) },
         }));
     }
     for document in serde_yaml_ng::Deserializer::from_str(text) {
         let mut object = Value::deserialize(document)
             .map_err(|error| Failure::new(ExitClass::Error, codes::INTERNAL, error.to_string()))?;
-        adapt(&mut object, wish);
+        adapt(&mut object, install);
         objects.push(object);
     }
     Ok(objects)
 }
 
-fn adapt(object: &mut Value, wish: &Wish) {
+fn adapt(object: &mut Value, install: &InstallSettings) {
     if let Some(namespace) = object.pointer_mut("/metadata/namespace") {
-        *namespace = wish.namespace.as_str().into();
+        *namespace = install.namespace.as_str().into();
     }
     let subjects = object.get_mut("subjects").and_then(Value::as_array_mut);
     for subject in subjects.into_iter().flatten() {
-        subject["namespace"] = wish.namespace.as_str().into();
+        subject["namespace"] = install.namespace.as_str().into();
     }
-    if let (Some(kind), Some(found)) = (wish.service, object.pointer_mut("/spec/type")) {
+    if let (Some(kind), Some(found)) = (install.service, object.pointer_mut("/spec/type")) {
         *found = kind.into();
     }
     let Some(pod) = object.pointer_mut("/spec/template/spec") else { return };
     for list in ["initContainers", "containers"] {
         for container in pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            if let Some(image) = &wish.image {
+            if let Some(image) = &install.image {
                 container["image"] = image.as_str().into();
             }
             if let Some(variables) = container.get_mut("env").and_then(Value::as_array_mut) {
-                for (name, value) in &wish.settings {
+                for (name, value) in &install.settings {
                     variables.retain(|variable| variable["name"] != name.as_str());
                     variables.push(json!({ "name": name, "value": value }));
                 }
@@ -107,14 +107,14 @@ mod tests {
 
     #[test]
     fn objects_carry_what_was_asked_for_and_are_otherwise_those_of_the_charts() {
-        let wish = Wish {
+        let wish = InstallSettings {
             namespace: "fleet".into(),
             image: Some("registry.example/agent:3".into()),
             settings: vec![("CODECO_HUBS".into(), "203.0.113.7:7300".into())],
             token: Some("secret".into()),
             service: None,
         };
-        let objects = of(Part::Agent, &wish).unwrap();
+        let objects = render(InstallComponent::Agent, &wish).unwrap();
         assert_eq!(objects[0]["metadata"]["name"], "fleet");
         assert_eq!(objects[1]["data"]["token"], "c2VjcmV0");
         for object in objects.iter().filter(|object| !object["metadata"]["namespace"].is_null()) {
@@ -130,7 +130,8 @@ mod tests {
         let hubs = container["env"].as_array().unwrap().iter().filter(|one| one["name"] == "CODECO_HUBS");
         assert_eq!(hubs.map(|one| &one["value"]).collect::<Vec<_>>(), ["203.0.113.7:7300"]);
 
-        let hub = of(Part::Hub, &Wish { service: Some("NodePort"), ..wish }).unwrap();
+        let hub =
+            render(InstallComponent::Hub, &InstallSettings { service: Some("NodePort"), ..wish }).unwrap();
         let types = hub.iter().filter(|object| object["kind"] == "Service").map(|one| &one["spec"]["type"]);
         assert_eq!(types.collect::<Vec<_>>(), [&json!("NodePort"), &Value::Null], "metrics stay inside");
     }

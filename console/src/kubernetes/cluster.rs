@@ -11,7 +11,7 @@ use codeco_transport::identity::write_private;
 use serde::Serialize;
 
 use super::{KubernetesError, Tools};
-use crate::local::{Process, end, file, free_tcp};
+use crate::local::{Process, file, free_tcp, stop_all};
 
 /// The custom resource definitions.
 const DEFINITIONS: &str = concat!(
@@ -22,7 +22,7 @@ const DEFINITIONS: &str = concat!(
 /// Timeout for an API server to start. It takes over a minute when several start on two busy cores.
 const READY_DEADLINE: Duration = Duration::from_secs(180);
 /// Interval between readiness polls. Each poll starts kubectl, which competes with the server for CPU.
-const LOOK: Duration = Duration::from_millis(400);
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// Node lease duration in seconds; the kubelet's default.
 const LEASE_S: u32 = 40;
 /// The cluster's only user, with full permissions.
@@ -64,7 +64,7 @@ const NODES_READY: &str =
 
 /// A process of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum KubernetesComponent {
     /// The data store.
     Etcd,
     /// The API server.
@@ -77,7 +77,7 @@ pub enum Part {
     Scheduler,
 }
 
-impl Part {
+impl KubernetesComponent {
     const fn program(self) -> &'static str {
         match self {
             Self::Etcd => "etcd",
@@ -91,7 +91,7 @@ impl Part {
 
 /// A fake node, simulated by kwok.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PlayedNode {
+pub struct KwokNode {
     /// Name of the node.
     pub name: String,
     /// Labels in addition to the host name.
@@ -120,7 +120,7 @@ pub struct Cluster {
     ports: Ports,
     /// Node lease duration: seconds for which a fake node counts as alive after a heartbeat.
     lease_s: u32,
-    running: Vec<(Part, Process)>,
+    running: Vec<(KubernetesComponent, Process)>,
 }
 
 impl Cluster {
@@ -130,11 +130,11 @@ impl Cluster {
     /// [`KubernetesError`]. Processes that were already started are stopped.
     pub fn start(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
         let mut cluster = Self::prepare(tools, folder, name)?;
-        for part in [Part::Etcd, Part::ApiServer] {
+        for part in [KubernetesComponent::Etcd, KubernetesComponent::ApiServer] {
             cluster.start_part(part)?;
         }
         cluster.wait_ready()?;
-        for part in [Part::ControllerManager, Part::Kwok] {
+        for part in [KubernetesComponent::ControllerManager, KubernetesComponent::Kwok] {
             cluster.start_part(part)?;
         }
         Ok(cluster)
@@ -143,7 +143,7 @@ impl Cluster {
     fn prepare(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
         std::fs::create_dir_all(folder).map_err(file(folder, "make the folder"))?;
         let folder = folder.canonicalize().map_err(file(folder, "find"))?;
-        end_left_behind(&folder);
+        kill_orphans(&folder);
         let ports = Ports { etcd: free_tcp()?, peer: free_tcp()?, api: free_tcp()?, kwok: free_tcp()? };
         let cluster = Self {
             tools: tools.clone(),
@@ -190,12 +190,12 @@ impl Cluster {
         }
     }
 
-    fn arguments(&self, part: Part) -> Vec<String> {
+    fn arguments(&self, part: KubernetesComponent) -> Vec<String> {
         let path = |name: &str| self.folder.join(name).display().to_string();
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let Ports { etcd, peer, api, kwok } = self.ports;
         let pairs: Vec<(&str, String)> = match part {
-            Part::Etcd => vec![
+            KubernetesComponent::Etcd => vec![
                 ("data-dir", path("etcd")),
                 ("listen-client-urls", url(etcd)),
                 ("advertise-client-urls", url(etcd)),
@@ -206,7 +206,7 @@ impl Cluster {
                 // The cluster is only for testing.
                 ("unsafe-no-fsync", "true".into()),
             ],
-            Part::ApiServer => vec![
+            KubernetesComponent::ApiServer => vec![
                 ("etcd-servers", url(etcd)),
                 ("bind-address", "127.0.0.1".into()),
                 ("secure-port", api.to_string()),
@@ -227,7 +227,7 @@ impl Cluster {
                 ("audit-log-maxsize", "256".into()),
                 ("audit-log-maxbackup", "1".into()),
             ],
-            Part::ControllerManager => vec![
+            KubernetesComponent::ControllerManager => vec![
                 ("kubeconfig", path("kubeconfig")),
                 ("service-account-private-key-file", path("accounts.key")),
                 ("root-ca-file", path("certificates/apiserver.crt")),
@@ -236,7 +236,7 @@ impl Cluster {
                 ("flex-volume-plugin-dir", path("volumes")),
                 ("node-monitor-grace-period", format!("{}s", self.lease_s + 10)),
             ],
-            Part::Kwok => vec![
+            KubernetesComponent::Kwok => vec![
                 ("kubeconfig", path("kubeconfig")),
                 ("config", self.tools.stages().display().to_string()),
                 ("config", path("stages.yaml")),
@@ -245,7 +245,7 @@ impl Cluster {
                 ("manage-all-nodes", "true".into()),
                 ("server-address", format!("127.0.0.1:{kwok}")),
             ],
-            Part::Scheduler => vec![
+            KubernetesComponent::Scheduler => vec![
                 ("kubeconfig", path("kubeconfig")),
                 ("leader-elect", "false".into()),
                 ("secure-port", "0".into()),
@@ -261,7 +261,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`KubernetesError::Local`].
-    pub fn start_part(&mut self, part: Part) -> Result<(), KubernetesError> {
+    pub fn start_part(&mut self, part: KubernetesComponent) -> Result<(), KubernetesError> {
         let log_path = self.log_path(part);
         let log =
             File::options().create(true).append(true).open(&log_path).map_err(file(&log_path, "open"))?;
@@ -280,7 +280,7 @@ impl Cluster {
     }
 
     /// Kills a process of the cluster, as in a crash, and waits for it to exit.
-    pub fn kill(&mut self, part: Part) {
+    pub fn kill(&mut self, part: KubernetesComponent) {
         for (_, mut process) in self.running.extract_if(.., |(known, _)| *known == part) {
             // The process may already have exited.
             let _ = process.child.kill();
@@ -295,7 +295,7 @@ impl Cluster {
     /// [`KubernetesError::Local`].
     pub fn set_lease(&mut self, seconds: u32) -> Result<(), KubernetesError> {
         self.lease_s = seconds;
-        for part in [Part::ControllerManager, Part::Kwok] {
+        for part in [KubernetesComponent::ControllerManager, KubernetesComponent::Kwok] {
             self.kill(part);
             self.start_part(part)?;
         }
@@ -303,7 +303,7 @@ impl Cluster {
     }
 
     /// Suspends or resumes a process of the cluster. Requests to a suspended process block.
-    pub fn hang(&self, part: Part, hangs: bool) {
+    pub fn set_suspended(&self, part: KubernetesComponent, hangs: bool) {
         use rustix::process::{Pid, Signal, kill_process};
         let signal = if hangs { Signal::STOP } else { Signal::CONT };
         for (_, process) in self.running.iter().filter(|(known, _)| *known == part) {
@@ -315,14 +315,14 @@ impl Cluster {
 
     /// Returns the process id of a component.
     #[must_use]
-    pub fn pid(&self, part: Part) -> Option<u32> {
+    pub fn pid(&self, part: KubernetesComponent) -> Option<u32> {
         self.running.iter().find(|(known, _)| *known == part).map(|(_, process)| process.child.id())
     }
 
     /// Waits until the API server is ready.
     ///
     /// # Errors
-    /// [`KubernetesError::Silent`].
+    /// [`KubernetesError::NotReady`].
     pub fn wait_ready(&mut self) -> Result<(), KubernetesError> {
         let deadline = Instant::now() + READY_DEADLINE;
         loop {
@@ -331,19 +331,19 @@ impl Cluster {
                 Err(KubernetesError::Refused { said, .. }) => said,
                 Err(other) => return Err(other),
             };
-            let server = self.running.iter_mut().find(|(part, _)| *part == Part::ApiServer);
+            let server = self.running.iter_mut().find(|(part, _)| *part == KubernetesComponent::ApiServer);
             let has_ended = server.is_none_or(|(_, server)| !matches!(server.child.try_wait(), Ok(None)));
             if has_ended || Instant::now() > deadline {
-                let log = self.log_path(Part::ApiServer);
-                return Err(KubernetesError::Silent { cluster: self.name.clone(), said, log });
+                let log = self.log_path(KubernetesComponent::ApiServer);
+                return Err(KubernetesError::NotReady { cluster: self.name.clone(), said, log });
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Returns the path of a component's log.
     #[must_use]
-    pub fn log_path(&self, part: Part) -> PathBuf {
+    pub fn log_path(&self, part: KubernetesComponent) -> PathBuf {
         self.folder.join(format!("{}.log", part.program()))
     }
 
@@ -402,7 +402,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`KubernetesError::Refused`].
-    pub fn define_apps(&self) -> Result<(), KubernetesError> {
+    pub fn install_crds(&self) -> Result<(), KubernetesError> {
         self.kubectl(&["apply", "--server-side", "-f", "-"], DEFINITIONS)?;
         self.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", "-f", "-"], DEFINITIONS)?;
         Ok(())
@@ -412,8 +412,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`KubernetesError::Refused`].
-    pub fn add_nodes(&self, nodes: &[PlayedNode]) -> Result<(), KubernetesError> {
-        let items: Vec<serde_json::Value> = nodes.iter().map(PlayedNode::object).collect();
+    pub fn add_nodes(&self, nodes: &[KwokNode]) -> Result<(), KubernetesError> {
+        let items: Vec<serde_json::Value> = nodes.iter().map(KwokNode::object).collect();
         let list = serde_json::json!({ "apiVersion": "v1", "kind": "List", "items": items });
         // Use `apply`, because nodes from an earlier start may already exist.
         self.kubectl(&["apply", "-f", "-"], &list.to_string())?;
@@ -434,7 +434,7 @@ impl Cluster {
                     said: format!("{waiting} nodes do not become ready"),
                 });
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -442,15 +442,20 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         // Only etcd has state to save; the other components can be killed.
-        for part in [Part::Scheduler, Part::Kwok, Part::ControllerManager, Part::ApiServer] {
+        for part in [
+            KubernetesComponent::Scheduler,
+            KubernetesComponent::Kwok,
+            KubernetesComponent::ControllerManager,
+            KubernetesComponent::ApiServer,
+        ] {
             self.kill(part);
         }
         let mut etcd = self.running.drain(..).map(|(_, etcd)| ("etcd".to_owned(), etcd)).collect();
-        end(&mut etcd, &mut Vec::new());
+        stop_all(&mut etcd, &mut Vec::new());
     }
 }
 
-impl PlayedNode {
+impl KwokNode {
     fn object(&self) -> serde_json::Value {
         let own = [("kubernetes.io/hostname", self.name.as_str()), ("kubernetes.io/os", "linux")];
         let others = self.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
@@ -480,7 +485,7 @@ struct Kubeconfig {
 }
 
 /// Kills processes left over from an earlier cluster in the same folder whose parent was killed.
-fn end_left_behind(folder: &Path) {
+fn kill_orphans(folder: &Path) {
     let marks = [folder.join("etcd"), folder.join("certificates"), folder.join("kubeconfig")];
     let marks = marks.map(|path| format!("={}", path.display()));
     let Ok(processes) = std::fs::read_dir("/proc") else { return };

@@ -7,7 +7,7 @@
 mod cluster;
 mod tools;
 
-pub use cluster::{Cluster, Part, PlayedNode, merged_kubeconfig};
+pub use cluster::{Cluster, KubernetesComponent, KwokNode, merged_kubeconfig};
 pub use tools::Tools;
 
 use crate::local::LocalError;
@@ -36,7 +36,7 @@ pub enum KubernetesError {
     Local(#[from] LocalError),
     /// An API server was not ready in time.
     #[error("the API server of {cluster} does not answer: {said}; its log is {log}")]
-    Silent {
+    NotReady {
         /// Name of the cluster.
         cluster: String,
         /// Last error output of kubectl.

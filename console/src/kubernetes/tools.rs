@@ -48,7 +48,7 @@ fn on_path(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file())
 }
 
-fn lacking(has_etcd: bool, has_go: bool) -> Option<String> {
+fn missing_prerequisites(has_etcd: bool, has_go: bool) -> Option<String> {
     let etcd = (!has_etcd).then_some("etcd: apt-get install etcd-server");
     let go = (!has_go).then_some("Go 1.26 or newer, which builds Kubernetes' programs");
     let all: Vec<&str> = etcd.into_iter().chain(go).collect();
@@ -68,7 +68,7 @@ impl Tools {
     ///
     /// # Errors
     /// [`KubernetesError`]: Go or etcd is missing, or something cannot be built.
-    pub fn ready(say: &mut dyn FnMut(&str)) -> Result<Self, KubernetesError> {
+    pub fn find_or_build(report: &mut dyn FnMut(&str)) -> Result<Self, KubernetesError> {
         let etcd = on_path("etcd").ok_or(KubernetesError::Missing {
             program: "etcd",
             remedy: "install it (on Debian: apt-get install etcd-server)",
@@ -79,7 +79,7 @@ impl Tools {
         let lock_path = tools.folder.join("lock");
         let lock = File::create(&lock_path).map_err(file(&lock_path, "create"))?;
         if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
-            say("waiting for another process that builds Kubernetes' programs");
+            report("waiting for another process that builds Kubernetes' programs");
             flock(&lock, FlockOperation::LockExclusive).map_err(|e| file(&lock_path, "lock")(e.into()))?;
         }
         let built_path = tools.folder.join("built");
@@ -88,19 +88,19 @@ impl Tools {
         if is_there && std::fs::read_to_string(&built_path).is_ok_and(|built| built == wanted) {
             return Ok(tools);
         }
-        tools.build(&source, say)?;
+        tools.build(&source, report)?;
         std::fs::write(&built_path, wanted).map_err(file(&built_path, "write"))?;
         Ok(tools)
     }
 
-    /// Describes the prerequisites of [`Tools::ready`] that this machine lacks. Builds nothing.
+    /// Describes the prerequisites of [`Tools::find_or_build`] that this machine lacks. Builds nothing.
     #[must_use]
     pub fn missing() -> Option<String> {
         let is_built = cache_folder().join("built").is_file();
-        lacking(on_path("etcd").is_some(), is_built || on_path("go").is_some())
+        missing_prerequisites(on_path("etcd").is_some(), is_built || on_path("go").is_some())
     }
 
-    fn build(&self, source: &Path, say: &mut dyn FnMut(&str)) -> Result<(), KubernetesError> {
+    fn build(&self, source: &Path, report: &mut dyn FnMut(&str)) -> Result<(), KubernetesError> {
         if on_path("go").is_none() {
             return Err(KubernetesError::Missing {
                 program: "go",
@@ -117,7 +117,7 @@ impl Tools {
         let flags = format!("-s -w -X {of}Version={version} -X {of}Major=1 -X {of}Minor={minor}");
         for (at, (program, package)) in PROGRAMS.iter().enumerate() {
             let (number, all) = (at + 1, PROGRAMS.len());
-            say(&format!("building {program} ({number} of {all}; once, and the first takes minutes)"));
+            report(&format!("building {program} ({number} of {all}; once, and the first takes minutes)"));
             let out = self.program(program);
             let mut go = Command::new("go");
             // Speed up the build: the linker would drop debug information anyway (`-w`), and the compiler
@@ -177,9 +177,9 @@ mod tests {
 
     #[test]
     fn machine_without_etcd_and_go_is_told_of_both() {
-        let said = lacking(false, false).unwrap();
+        let said = missing_prerequisites(false, false).unwrap();
         assert!(said.contains("etcd") && said.contains("Go "), "{said}");
-        assert_eq!(lacking(true, true), None);
+        assert_eq!(missing_prerequisites(true, true), None);
     }
 
     #[test]

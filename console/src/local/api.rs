@@ -43,7 +43,7 @@ impl Api {
     pub fn list<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, String> {
         let asked = || {
             let (kind, _) = object::parse(&[kind.to_owned()])?;
-            let namespace = kind.namespaced().then(|| object::checked(NAMESPACE_DEFAULT)).transpose()?;
+            let namespace = kind.is_namespaced().then(|| object::parse_arg(NAMESPACE_DEFAULT)).transpose()?;
             self.0.list(&format!("{kind}s"), &Filter { namespace, ..Filter::default() })
         };
         asked().map(|list| list.items).map_err(|failure| failure.to_text())

@@ -22,7 +22,7 @@ use codeco_hub::api::TokenRequest;
 use codeco_hub::process::ADMIN_FILE;
 pub use codeco_hub::process::AdminAccess;
 pub use codeco_node_agent::agent::RuntimeKind;
-use codeco_node_agent::runtime::process::end_guard;
+use codeco_node_agent::runtime::process::stop_guard;
 
 use crate::client::Client;
 use crate::contexts::Context;
@@ -32,8 +32,8 @@ pub(crate) use ports::free_tcp;
 use ports::{AgentPorts, HubPorts, Ports};
 pub use ports::{PORTS, PORTS_FROM, free_address};
 pub use process::describe;
-pub(crate) use process::{Process, end};
-use process::{ended, wait_ready};
+pub(crate) use process::{Process, stop_all};
+use process::{try_reap, wait_ready};
 
 /// Timeout for a process to become ready. Long enough for a hundred processes starting on two cores.
 const READY_DEADLINE: Duration = Duration::from_secs(90);
@@ -162,7 +162,7 @@ impl LocalAgent {
 
 /// A process that has exited or was killed.
 #[derive(Debug, Clone)]
-pub struct Died {
+pub struct ExitedProcess {
     /// Index of the agent, or `None` for the hub.
     pub agent: Option<usize>,
     /// Display name.
@@ -226,7 +226,7 @@ impl LocalFleet {
 
     /// Makes all members listen on another local address instead of loopback. Call before starting any
     /// process.
-    pub fn host_at(&mut self, host: IpAddr) {
+    pub fn set_host(&mut self, host: IpAddr) {
         self.hub_host = host;
         self.agents.iter_mut().for_each(|agent| agent.host = host);
     }
@@ -241,18 +241,18 @@ impl LocalFleet {
     }
 
     /// Adds arguments for one agent. Call before starting the agent.
-    pub fn tell_agent(&mut self, at: usize, arguments: impl IntoIterator<Item: Into<OsString>>) {
+    pub fn add_agent_args(&mut self, at: usize, arguments: impl IntoIterator<Item: Into<OsString>>) {
         self.agents[at].arguments.extend(arguments.into_iter().map(Into::into));
     }
 
     /// Adds an argument for the hub. Call before starting the hub.
-    pub fn tell_hub(&mut self, argument: OsString) {
+    pub fn add_hub_arg(&mut self, argument: OsString) {
         self.options.hub_args.push(argument);
     }
 
     /// Sets a launcher for one agent, such as `ip netns exec NAME`, and the agent's address `host` in that
     /// environment. The launcher must exec the agent, not fork it.
-    pub fn place_agent(&mut self, at: usize, launcher: Vec<OsString>, host: IpAddr) {
+    pub fn set_agent_launcher(&mut self, at: usize, launcher: Vec<OsString>, host: IpAddr) {
         (self.agents[at].launcher, self.agents[at].host) = (launcher, host);
     }
 
@@ -312,7 +312,7 @@ impl LocalFleet {
         let token = if agent.state.join("member.pem").exists() {
             None
         } else {
-            Some(self.join_token(&agent.cluster, self.founds(at))?)
+            Some(self.join_token(&agent.cluster, self.is_founder(at))?)
         };
         let mut arguments: Vec<OsString> = Vec::new();
         let cloud = is_cloud(&agent.cluster, self.options.clusters);
@@ -378,7 +378,7 @@ impl LocalFleet {
 
     /// Returns `true` if the agent founds its cluster's electorate: it is the first agent, and no agent of
     /// the cluster has ever joined.
-    fn founds(&self, at: usize) -> bool {
+    fn is_founder(&self, at: usize) -> bool {
         let cluster = &self.agents[at].cluster;
         let mut of_cluster = self.agents.iter().enumerate().filter(|(_, agent)| agent.cluster == *cluster);
         let first = of_cluster.clone().next().map(|(first, _)| first);
@@ -507,14 +507,14 @@ impl LocalFleet {
     }
 
     /// Returns the processes that have exited since the last call, except those stopped through this fleet.
-    pub fn reap(&mut self) -> Vec<Died> {
+    pub fn reap(&mut self) -> Vec<ExitedProcess> {
         let mut died = Vec::new();
-        if let Some(status) = ended(&mut self.hub) {
-            died.push(Died { agent: None, name: "hub".into(), status });
+        if let Some(status) = try_reap(&mut self.hub) {
+            died.push(ExitedProcess { agent: None, name: "hub".into(), status });
         }
         for (at, agent) in self.agents.iter_mut().enumerate() {
-            if let Some(status) = ended(&mut agent.process) {
-                died.push(Died { agent: Some(at), name: agent.full_name(), status });
+            if let Some(status) = try_reap(&mut agent.process) {
+                died.push(ExitedProcess { agent: Some(at), name: agent.full_name(), status });
             }
         }
         died
@@ -522,7 +522,7 @@ impl LocalFleet {
 
     /// Stops the guards left by agents that died. Such a guard still runs the replicas that may run without
     /// an agent.
-    fn end_guards(&self, killed: &mut Vec<String>) {
+    fn stop_guards(&self, killed: &mut Vec<String>) {
         if self.options.runtime != RuntimeKind::Process {
             return;
         }
@@ -532,7 +532,7 @@ impl LocalFleet {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
                 let folders = self.agents.iter().map(|agent| (agent, agent.state.join("guard")));
                 let left = folders.filter(|(_, folder)| {
-                    let ended = end_guard(folder, STOP_DEADLINE);
+                    let ended = stop_guard(folder, STOP_DEADLINE);
                     runtime.block_on(ended).is_err()
                 });
                 Some(left.map(|(agent, _)| format!("guard of {}", agent.full_name())).collect::<Vec<_>>())
@@ -551,11 +551,11 @@ impl LocalFleet {
             .iter_mut()
             .filter_map(|agent| Some((agent.full_name(), agent.process.take()?)))
             .collect();
-        end(&mut agents, &mut killed);
-        self.end_guards(&mut killed);
+        stop_all(&mut agents, &mut killed);
+        self.stop_guards(&mut killed);
         let mut hub: Vec<(String, Process)> =
             self.hub.take().into_iter().map(|hub| ("hub".to_owned(), hub)).collect();
-        end(&mut hub, &mut killed);
+        stop_all(&mut hub, &mut killed);
         killed
     }
 }

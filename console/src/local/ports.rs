@@ -44,10 +44,10 @@ pub const PORTS: u32 = COUNT;
 
 /// Returns the next free port. Each port is tried once per process, and each process starts at a different
 /// offset, so that fleets started at the same time do not collide.
-fn free(is_free: fn(u16) -> bool) -> Result<u16, LocalError> {
+fn next_free_port(is_free: fn(u16) -> bool) -> Result<u16, LocalError> {
     static TRIED: AtomicU32 = AtomicU32::new(0);
-    let told = std::env::var(PORTS_FROM).ok().and_then(|text| text.parse::<u32>().ok());
-    let begin = told.unwrap_or_else(|| std::process::id().wrapping_mul(STRIDE)) % COUNT;
+    let configured = std::env::var(PORTS_FROM).ok().and_then(|text| text.parse::<u32>().ok());
+    let begin = configured.unwrap_or_else(|| std::process::id().wrapping_mul(STRIDE)) % COUNT;
     for _ in 0..COUNT {
         let at = begin.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed)) % COUNT;
         match u16::try_from(FIRST + at) {
@@ -59,11 +59,11 @@ fn free(is_free: fn(u16) -> bool) -> Result<u16, LocalError> {
 }
 
 fn free_udp() -> Result<u16, LocalError> {
-    free(udp_is_free)
+    next_free_port(udp_is_free)
 }
 
 pub(crate) fn free_tcp() -> Result<u16, LocalError> {
-    free(tcp_is_free)
+    next_free_port(tcp_is_free)
 }
 
 /// Returns a loopback address whose port is free for both TCP and UDP.
@@ -71,7 +71,7 @@ pub(crate) fn free_tcp() -> Result<u16, LocalError> {
 /// # Errors
 /// [`LocalError::Port`] if every port is taken.
 pub fn free_address() -> Result<SocketAddr, LocalError> {
-    free(|port| tcp_is_free(port) && udp_is_free(port)).map(loopback)
+    next_free_port(|port| tcp_is_free(port) && udp_is_free(port)).map(loopback)
 }
 
 fn udp_is_free(port: u16) -> bool {

@@ -19,14 +19,14 @@ pub(crate) struct Process {
     pub(crate) _alive: Option<ChildStdin>,
 }
 
-pub(super) fn ended(process: &mut Option<Process>) -> Option<ExitStatus> {
+pub(super) fn try_reap(process: &mut Option<Process>) -> Option<ExitStatus> {
     let status = process.as_mut()?.child.try_wait().ok()??;
     *process = None;
     Some(status)
 }
 
 /// Sends SIGTERM to all processes at once, then waits for each.
-pub(crate) fn end(processes: &mut Vec<(String, Process)>, killed: &mut Vec<String>) {
+pub(crate) fn stop_all(processes: &mut Vec<(String, Process)>, killed: &mut Vec<String>) {
     for (_, process) in processes.iter() {
         if let Some(pid) = i32::try_from(process.child.id()).ok().and_then(Pid::from_raw) {
             // The process may already have exited.

@@ -45,7 +45,7 @@ impl Row for ActorView {
     }
 
     /// Matches the name or `member/name`.
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.name == name || format!("{}/{}", self.member, self.name) == name
     }
 }

@@ -52,7 +52,7 @@ impl Row for AppView {
         ]
     }
 
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.name.as_str() == name
     }
 }

@@ -48,7 +48,7 @@ impl Row for CertView {
     }
 
     /// Matches `cluster/node`, the member id or the serial number.
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.member == name || self.id.to_string() == name || self.serial.as_deref() == Some(name)
     }
 }

@@ -16,13 +16,13 @@ impl Row for CheckView {
     ];
 
     fn cells(&self, _: WallTime) -> Vec<Cell> {
-        let (word, tone) = match self.verdict {
+        let (label, tone) = match self.verdict {
             Verdict::Ok => ("ok", Tone::Good),
             Verdict::Warning => ("warning", Tone::Busy),
             Verdict::Failed => ("FAILED", Tone::Bad),
         };
         vec![
-            Cell::toned(word, tone),
+            Cell::toned(label, tone),
             Cell::new(&self.member),
             Cell::new(&self.check),
             Cell::new(&self.found),
@@ -30,7 +30,7 @@ impl Row for CheckView {
         ]
     }
 
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.check == name || self.member == name
     }
 }

@@ -62,7 +62,7 @@ impl Row for ClusterView {
         ]
     }
 
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.name.as_str() == name
     }
 }

@@ -41,7 +41,7 @@ impl Row for DecisionView {
     }
 
     /// Matches the decision id, the application name or the replica name.
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         let replica = format!("{}/{}-{}", self.app, self.service, self.index);
         self.id.to_string() == name || self.app.as_str() == name || replica == name
     }

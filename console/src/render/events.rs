@@ -34,7 +34,7 @@ impl Row for EventView {
     }
 
     /// Matches the object's name or its `kind/name`.
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.object.name == name || self.object.to_string() == name
     }
 }

@@ -7,7 +7,7 @@ use codeco_protocol::api::{Bid, BidAnswer, Candidate, DecisionLevel, DecisionVie
 use codeco_protocol::units::WallTime;
 
 use super::numbers::{age, measure, number, score, since};
-use super::{Cell, Column, Fields, Table, Tone, Width, clean};
+use super::{Cell, Column, Fields, Table, TableOptions, Tone, clean};
 
 /// Renders all details of one decision.
 pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> String {
@@ -44,14 +44,16 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
     for table in [scores(decision), filters(decision), bids(decision), inputs(decision)] {
         if !table.rows.is_empty() {
             text.push('\n');
-            text.push_str(&indented(&table.render(Width { paint: painted, ..Width::default() })));
+            text.push_str(&indented(
+                &table.render(TableOptions { paint: painted, ..TableOptions::default() }),
+            ));
         }
     }
     text
 }
 
 /// Renders a note about a later decision that did not move the replica.
-pub(crate) fn came_to_nothing(later: &DecisionView, now: WallTime) -> String {
+pub(crate) fn later_decision_note(later: &DecisionView, now: WallTime) -> String {
     let what = later.chosen.as_ref().map_or("no other place was found".to_owned(), |chosen| {
         format!("{} was chosen, and the replica is not there", clean(chosen))
     });
@@ -85,14 +87,14 @@ pub(crate) fn why(decision: &DecisionView) -> String {
     }
     if gap < 0.0 {
         let bid = loser.bid.as_ref().map_or("; it was not asked for a bid".to_owned(), |bid| {
-            format!("; its bid was {}", bid_word(bid))
+            format!("; its bid was {}", bid_label(bid))
         });
         return format!("{second} scores lower by {}, but was not taken{bid}", number(-gap));
     }
     if gap == 0.0 {
         return format!("{chosen} and {second} score the same, {}: the name decided", number(won));
     }
-    let largest = lead_parts(winner, loser).into_iter().next();
+    let largest = advantages(winner, loser).into_iter().next();
     let because = largest.map_or_else(String::new, |lead| {
         format!("; the largest difference is {}: {} against {}", lead.name, lead.ours, lead.theirs)
     });
@@ -108,7 +110,7 @@ fn raw_of(part: &ScorePart) -> String {
 }
 
 /// A score part in which one candidate beats another.
-struct Lead {
+struct ScoreAdvantage {
     name: String,
     ours: String,
     theirs: String,
@@ -116,19 +118,19 @@ struct Lead {
 }
 
 /// Returns the score parts in which `winner` beats `loser`, largest difference first.
-fn lead_parts(winner: &Candidate, loser: &Candidate) -> Vec<Lead> {
+fn advantages(winner: &Candidate, loser: &Candidate) -> Vec<ScoreAdvantage> {
     let part = |of: &Candidate, name: &str| of.parts.iter().find(|part| part.name == name).cloned();
     let raw = |part: Option<&ScorePart>| part.map_or("nothing".to_owned(), raw_of);
     let mut names: Vec<&String> = winner.parts.iter().chain(&loser.parts).map(|part| &part.name).collect();
     names.sort();
     names.dedup();
-    let mut leads: Vec<Lead> = names
+    let mut leads: Vec<ScoreAdvantage> = names
         .into_iter()
         .filter_map(|name| {
             let (ours, theirs) = (part(winner, name), part(loser, name));
             let cost = |part: &Option<ScorePart>| part.as_ref().map_or(0.0, |part| part.contribution);
             let by = cost(&theirs) - cost(&ours);
-            (by > 0.0).then(|| Lead {
+            (by > 0.0).then(|| ScoreAdvantage {
                 name: clean(name),
                 ours: raw(ours.as_ref()),
                 theirs: raw(theirs.as_ref()),
@@ -153,7 +155,7 @@ pub(crate) fn why_not(decision: &DecisionView, name: &str) -> Option<String> {
         return Some(format!("{name} was taken out by a filter: {}", clean(filter)));
     }
     let refused = found.bid.as_ref().filter(|bid| bid.answer != BidAnswer::Yes);
-    let refused = refused.map(|bid| format!("; its bid was {}", bid_word(bid))).unwrap_or_default();
+    let refused = refused.map(|bid| format!("; its bid was {}", bid_label(bid))).unwrap_or_default();
     let winner = decision.chosen.as_deref().and_then(|chosen| candidate(decision, chosen));
     let Some((winner, (won, lost))) =
         winner.and_then(|winner| Some((winner, winner.total.zip(found.total)?)))
@@ -166,7 +168,7 @@ pub(crate) fn why_not(decision: &DecisionView, name: &str) -> Option<String> {
         score(lost),
         score(won)
     );
-    for lead in lead_parts(winner, found) {
+    for lead in advantages(winner, found) {
         let _ = write!(
             text,
             "\n  - {}: {} against {}, costs {} more",
@@ -192,7 +194,7 @@ fn candidate<'a>(decision: &'a DecisionView, name: &str) -> Option<&'a Candidate
     decision.candidates.iter().find(|candidate| candidate.name == name)
 }
 
-fn bid_word(bid: &Bid) -> &'static str {
+fn bid_label(bid: &Bid) -> &'static str {
     match bid.answer {
         BidAnswer::Yes => "yes",
         BidAnswer::No => "no",
@@ -263,7 +265,7 @@ fn bids(decision: &DecisionView) -> Table {
         let bid = candidate.bid.as_ref()?;
         Some(vec![
             Cell::new(&candidate.name),
-            Cell::new(bid_word(bid)),
+            Cell::new(bid_label(bid)),
             Cell::maybe(bid.total.map(score).as_ref()),
             Cell::maybe(bid.age_ms.map(age).as_ref()),
         ])

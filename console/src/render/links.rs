@@ -53,7 +53,7 @@ impl Row for LinkView {
     }
 
     /// Matches either end of the link, or `FROM:TO` as in `edge-1/a:edge-1/b`.
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.from == name || self.to == name || format!("{}:{}", self.from, self.to) == name
     }
 }

@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use fields::Fields;
 pub(crate) use shadow::shadow;
-pub(crate) use table::{Cell, Column, Table, Tone, Width};
+pub(crate) use table::{Cell, Column, Table, TableOptions, Tone};
 
 /// An API view that can be shown as a table row.
 pub(crate) trait Row: Serialize + DeserializeOwned {
@@ -37,7 +37,7 @@ pub(crate) trait Row: Serialize + DeserializeOwned {
     /// Returns one cell per column.
     fn cells(&self, now: WallTime) -> Vec<Cell>;
     /// Returns `true` if `name`, as given on the command line, refers to this object.
-    fn is_called(&self, name: &str) -> bool;
+    fn matches_name(&self, name: &str) -> bool;
 }
 
 /// Builds a table from `rows`.

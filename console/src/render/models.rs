@@ -53,7 +53,7 @@ impl Row for ModelView {
         ]
     }
 
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.place == name
     }
 }

@@ -65,7 +65,7 @@ impl Row for NodeView {
     }
 
     /// Matches `node` or `cluster/node`.
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         self.name.as_str() == name || format!("{}/{}", self.cluster, self.name) == name
     }
 }

@@ -5,7 +5,7 @@ use codeco_protocol::units::WallTime;
 
 /// Formats the time since `then`: `12s`, `3m`, `5h`, `2d`.
 pub(crate) fn since(then: WallTime, now: WallTime) -> String {
-    whole(now.0.saturating_sub(then.0) / 1_000)
+    format_seconds(now.0.saturating_sub(then.0) / 1_000)
 }
 
 /// Formats an age that may be less than a second: `120ms`, `12s`.
@@ -13,11 +13,11 @@ pub(crate) fn age(ms: u64) -> String {
     match ms {
         AGE_UNKNOWN => "unknown".to_owned(),
         0..1_000 => format!("{ms}ms"),
-        _ => whole(ms / 1_000),
+        _ => format_seconds(ms / 1_000),
     }
 }
 
-fn whole(seconds: u64) -> String {
+fn format_seconds(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds}s"),
         120..7_200 => format!("{}m", seconds / 60),
@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn age_is_told_in_the_unit_a_person_would_choose() {
-        let all: Vec<String> = [0, 12, 119, 120, 7_199, 7_200, 172_800].into_iter().map(whole).collect();
+        let all: Vec<String> =
+            [0, 12, 119, 120, 7_199, 7_200, 172_800].into_iter().map(format_seconds).collect();
         assert_eq!(all, ["0s", "12s", "119s", "2m", "119m", "2h", "2d"]);
         assert_eq!(age(250), "250ms");
         assert_eq!(age(AGE_UNKNOWN), "unknown");

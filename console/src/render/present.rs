@@ -7,7 +7,7 @@ use codeco_protocol::api::{DecisionView, ReplicaPhase, ReplicaView};
 
 use super::explain::why;
 use super::replicas::phase_tone;
-use super::{Cell, Column, Table, Width, clean};
+use super::{Cell, Column, Table, TableOptions, clean};
 
 const COLUMNS: &[Column] =
     &[Column::new("REPLICA"), Column::new("STATUS"), Column::new("PLACE"), Column::new("WHY")];
@@ -52,6 +52,6 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
         "app/{}: {ready} of {} copies are ready now\n{}",
         clean(app),
         replicas.len(),
-        table.render(Width { paint, ..Width::default() })
+        table.render(TableOptions { paint, ..TableOptions::default() })
     )
 }

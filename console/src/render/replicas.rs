@@ -54,7 +54,7 @@ impl Row for ReplicaView {
     }
 
     /// Matches `app`, `app/service`, `app/service-index` or `service-index`.
-    fn is_called(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         let full = replica_name(self);
         let service = format!("{}/{}", self.app, self.service);
         let short = format!("{}-{}", self.service, self.index);

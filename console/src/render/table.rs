@@ -4,7 +4,7 @@ use super::clean;
 
 /// The condition under which a column is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Show {
+enum ColumnVisibility {
     /// Always.
     Always,
     /// Only in a wide table.
@@ -17,22 +17,22 @@ enum Show {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Column {
     title: &'static str,
-    show: Show,
+    show: ColumnVisibility,
     /// True if the value changes with time alone. `--watch` ignores changes in such columns.
     volatile: bool,
 }
 
 impl Column {
     pub(crate) const fn new(title: &'static str) -> Self {
-        Self { title, show: Show::Always, volatile: false }
+        Self { title, show: ColumnVisibility::Always, volatile: false }
     }
 
     pub(crate) const fn wide(title: &'static str) -> Self {
-        Self { title, show: Show::Wide, volatile: false }
+        Self { title, show: ColumnVisibility::Wide, volatile: false }
     }
 
     pub(crate) const fn namespace() -> Self {
-        Self { title: "NAMESPACE", show: Show::AllNamespaces, volatile: false }
+        Self { title: "NAMESPACE", show: ColumnVisibility::AllNamespaces, volatile: false }
     }
 
     pub(crate) const fn title(&self) -> &'static str {
@@ -80,7 +80,7 @@ impl Cell {
 
 /// Display options of a table: the columns to show, and colour.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Width {
+pub(crate) struct TableOptions {
     pub(crate) wide: bool,
     pub(crate) all_namespaces: bool,
     pub(crate) paint: bool,
@@ -95,7 +95,7 @@ pub(crate) struct Table {
 
 impl Table {
     /// Returns the lines of the table, header first. A table without rows has no lines.
-    pub(crate) fn lines(&self, width: Width) -> Vec<String> {
+    pub(crate) fn lines(&self, width: TableOptions) -> Vec<String> {
         if self.rows.is_empty() {
             return Vec::new();
         }
@@ -119,12 +119,12 @@ impl Table {
     }
 
     /// Renders the whole table.
-    pub(crate) fn render(&self, width: Width) -> String {
+    pub(crate) fn render(&self, width: TableOptions) -> String {
         self.lines(width).iter().map(|line| format!("{line}\n")).collect()
     }
 
     /// Returns each row's non-volatile cells as one string, for detecting changes.
-    pub(crate) fn news(&self) -> Vec<String> {
+    pub(crate) fn row_fingerprints(&self) -> Vec<String> {
         let of_row = |row: &Vec<Cell>| {
             let lasting = row.iter().zip(self.columns).filter(|(_, column)| !column.volatile);
             lasting.map(|(cell, _)| cell.text.as_str()).collect::<Vec<_>>().join("\t")
@@ -133,11 +133,11 @@ impl Table {
     }
 }
 
-fn is_shown(show: Show, width: Width) -> bool {
+fn is_shown(show: ColumnVisibility, width: TableOptions) -> bool {
     match show {
-        Show::Always => true,
-        Show::Wide => width.wide,
-        Show::AllNamespaces => width.all_namespaces,
+        ColumnVisibility::Always => true,
+        ColumnVisibility::Wide => width.wide,
+        ColumnVisibility::AllNamespaces => width.all_namespaces,
     }
 }
 
@@ -176,9 +176,9 @@ mod tests {
 
     #[test]
     fn table_is_aligned_and_shows_only_the_columns_asked_for() {
-        let text = table("3s").render(Width::default());
+        let text = table("3s").render(TableOptions::default());
         assert_eq!(text, "NAME     AGE\norigin   3s\nä [31m   3s\n");
-        let width = Width { wide: true, all_namespaces: true, paint: true };
+        let width = TableOptions { wide: true, all_namespaces: true, paint: true };
         assert_eq!(table("3s").lines(width)[0], "NAMESPACE   NAME     AGE   MORE");
         assert_eq!(table("3s").lines(width)[1], "default     origin   3s    -");
         assert_eq!(Table { columns: COLUMNS, rows: Vec::new() }.render(width), "");
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn table_that_only_grew_older_has_no_news() {
-        assert_eq!(table("3s").news(), table("4s").news());
+        assert_eq!(table("3s").row_fingerprints(), table("4s").row_fingerprints());
     }
 
     #[test]

@@ -4,11 +4,11 @@ use std::io::{self, Write};
 
 use codeco_protocol::api::{List, NodeView};
 
-use super::fixture::{Fixture, Ran};
+use super::fixture::{CommandOutput, Fixture};
 use super::fleet;
 use crate::failure::ExitClass;
 
-fn ok(fixture: &Fixture, arguments: &[&str]) -> Ran {
+fn ok(fixture: &Fixture, arguments: &[&str]) -> CommandOutput {
     let ran = fixture.run(arguments);
     assert_eq!(ran.class, ExitClass::Done, "{arguments:?}: {}", ran.stderr);
     ran
@@ -103,12 +103,12 @@ fn get_prints_tables_for_people_and_json_and_yaml_for_programs() {
 }
 
 /// A writer that fails with a broken pipe after a number of flushes.
-struct Leaving {
+struct ClosingPipe {
     text: Vec<u8>,
     rounds: u32,
 }
 
-impl Write for Leaving {
+impl Write for ClosingPipe {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.text.write(bytes)
     }
@@ -122,7 +122,7 @@ impl Write for Leaving {
 #[test]
 fn get_with_watch_prints_a_row_again_only_when_it_changes_and_ends_quietly_with_its_reader() {
     let fixture = Fixture::new();
-    let mut output = Leaving { text: Vec::new(), rounds: 2 };
+    let mut output = ClosingPipe { text: Vec::new(), rounds: 2 };
     let (class, stderr) = fixture.run_into(&["get", "nodes", "--watch"], "", &mut output);
     assert_eq!((class, stderr.as_str()), (ExitClass::Done, ""));
     let text = String::from_utf8(output.text).unwrap();

@@ -84,7 +84,7 @@ fn request_under_way_is_answered_when_the_hub_stops() {
     let _ = idle.read_to_end(&mut Vec::new());
     fixture.fleet.release.notify_one();
     assert!(asking.join().unwrap().is_ok());
-    fixture.wait_for_the_end();
+    fixture.wait_stopped();
     assert_eq!(fixture.run(&["get", "nodes"]).class, ExitClass::Unreachable);
 }
 

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_hub::api::{ApiRole, ApiServer, ApiTokens, Limits, RefusalReason, Refusals, Refused, tls_config};
+use codeco_hub::api::{
+    ApiRole, ApiServer, ApiTokens, Limits, RefusalReason, RefusalReport, Refusals, tls_config,
+};
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_transport::identity::{
     CERTIFICATE_LIFE, Ca, Credentials, CredentialsSlot, MemberKey, TrustClock, TrustDomain, Validity,
@@ -26,7 +28,7 @@ use crate::run;
 use crate::session::Session;
 
 /// Timeout for an event that must happen. Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Fixture {
     runtime: Option<Runtime>,
@@ -36,13 +38,13 @@ pub(super) struct Fixture {
     pub(super) fleet: Arc<FakeFleet>,
     pub(super) tokens: Arc<ApiTokens>,
     pub(super) refusals: Arc<Refusals>,
-    pub(super) reports: mpsc::Receiver<Refused>,
+    pub(super) reports: mpsc::Receiver<RefusalReport>,
     pub(super) ca_pem: String,
     pub(super) folder: tempfile::TempDir,
 }
 
 /// The exit class and output of one invocation.
-pub(super) struct Ran {
+pub(super) struct CommandOutput {
     pub(super) class: ExitClass,
     pub(super) stdout: String,
     pub(super) stderr: String,
@@ -84,8 +86,8 @@ impl Fixture {
         let fixture =
             Self { runtime, stop, ended, address, fleet, tokens, refusals, reports, ca_pem, folder };
         for role in ApiRole::ALL {
-            let token = fixture.tokens.create(role.word(), role).unwrap();
-            fixture.add_context(role.word(), &token);
+            let token = fixture.tokens.create(role.as_str(), role).unwrap();
+            fixture.add_context(role.as_str(), &token);
         }
         fixture
     }
@@ -106,18 +108,18 @@ impl Fixture {
 
     pub(super) fn token_of(&self, role: ApiRole) -> String {
         let contexts = crate::contexts::Contexts::load(&self.contexts()).unwrap();
-        contexts.pick(Some(role.word()), &self.contexts()).unwrap().token.clone()
+        contexts.pick(Some(role.as_str()), &self.contexts()).unwrap().token.clone()
     }
 
     /// Runs `codeco` with the current context, which is admin unless the test has added another.
-    pub(super) fn run(&self, arguments: &[&str]) -> Ran {
+    pub(super) fn run(&self, arguments: &[&str]) -> CommandOutput {
         self.run_with(arguments, "")
     }
 
-    pub(super) fn run_with(&self, arguments: &[&str], stdin: impl AsRef<str>) -> Ran {
+    pub(super) fn run_with(&self, arguments: &[&str], stdin: impl AsRef<str>) -> CommandOutput {
         let mut stdout = Vec::new();
         let (class, stderr) = self.run_into(arguments, stdin.as_ref(), &mut stdout);
-        Ran { class, stdout: String::from_utf8_lossy(&stdout).into_owned(), stderr }
+        CommandOutput { class, stdout: String::from_utf8_lossy(&stdout).into_owned(), stderr }
     }
 
     pub(super) fn run_into(
@@ -138,14 +140,14 @@ impl Fixture {
     /// Opens a TCP connection without sending anything.
     pub(super) fn tcp(&self) -> TcpStream {
         let stream = TcpStream::connect(self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         stream
     }
 
     pub(super) fn tls(&self) -> StreamOwned<ClientConnection, TcpStream> {
         let name = ServerName::try_from("hub").unwrap();
         let connection = ClientConnection::new(
-            client_config(&self.ca_pem, codeco_transport::identity::Expected::Hub).unwrap(),
+            client_config(&self.ca_pem, codeco_transport::identity::ExpectedPeer::Hub).unwrap(),
             name,
         )
         .unwrap();
@@ -167,8 +169,8 @@ impl Fixture {
     }
 
     /// Waits for the next report of a refusal.
-    pub(super) fn report(&mut self) -> Refused {
-        let next = async { tokio::time::timeout(PATIENCE, self.reports.recv()).await };
+    pub(super) fn report(&mut self) -> RefusalReport {
+        let next = async { tokio::time::timeout(TEST_TIMEOUT, self.reports.recv()).await };
         self.runtime.as_ref().unwrap().block_on(next).unwrap().unwrap()
     }
 
@@ -177,9 +179,9 @@ impl Fixture {
     }
 
     /// Waits until the server has stopped.
-    pub(super) fn wait_for_the_end(&mut self) {
+    pub(super) fn wait_stopped(&mut self) {
         let ended = self.ended.take().unwrap();
-        let ended = async { tokio::time::timeout(PATIENCE, ended).await };
+        let ended = async { tokio::time::timeout(TEST_TIMEOUT, ended).await };
         self.runtime.as_ref().unwrap().block_on(ended).unwrap().unwrap();
     }
 }

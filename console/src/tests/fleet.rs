@@ -3,9 +3,9 @@
 use std::sync::{Mutex, mpsc};
 
 use async_trait::async_trait;
-use codeco_hub::api::{BrakeView, FaultWish, MoveView, RebalanceView, TermView};
+use codeco_hub::api::{BrakeView, FaultSpec, MoveView, RebalanceView, TermView};
 use codeco_hub::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
-use codeco_placement::ledger::Upkeep;
+use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, Bid, BidAnswer, CaView, Candidate, CertState, CertView, ClusterView, CodecoApp,
     DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, FilterCount, InputAge,
@@ -34,7 +34,7 @@ impl FakeFleet {
         self.calls.lock().unwrap().clone()
     }
 
-    fn note(&self, call: String) {
+    fn record(&self, call: String) {
         self.calls.lock().unwrap().push(call);
     }
 }
@@ -314,12 +314,12 @@ impl Fleet for FakeFleet {
     }
 
     async fn revoke(&self, target: String) -> Result<RevokedView, ApiError> {
-        self.note(format!("revoke {target}"));
+        self.record(format!("revoke {target}"));
         Ok(RevokedView { what: format!("member {target}"), before: false, trust: 3 })
     }
 
     async fn rotate_ca(&self) -> Result<CaView, ApiError> {
-        self.note("rotate".to_owned());
+        self.record("rotate".to_owned());
         self.ca().await
     }
 
@@ -369,7 +369,7 @@ impl Fleet for FakeFleet {
 
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError> {
         let applied = |app: CodecoApp| {
-            self.note(format!("apply {}/{}", app.metadata.namespace, app.metadata.name));
+            self.record(format!("apply {}/{}", app.metadata.namespace, app.metadata.name));
             Applied {
                 namespace: app.metadata.namespace.parse().unwrap(),
                 name: app.metadata.name.parse().unwrap(),
@@ -395,28 +395,28 @@ impl Fleet for FakeFleet {
         Ok(apps.into_iter().map(planned).collect())
     }
 
-    async fn node_upkeep(
+    async fn node_maintenance(
         &self,
         cluster: ClusterName,
         node: NodeName,
-        upkeep: Upkeep,
+        upkeep: Maintenance,
     ) -> Result<(), ApiError> {
-        self.note(format!("upkeep {cluster}/{node} {upkeep:?}"));
+        self.record(format!("upkeep {cluster}/{node} {upkeep:?}"));
         Ok(())
     }
 
     async fn cluster_drain(&self, cluster: ClusterName, drained: bool) -> Result<(), ApiError> {
-        self.note(format!("drain {cluster} {drained}"));
+        self.record(format!("drain {cluster} {drained}"));
         Ok(())
     }
 
     async fn cluster_lost(&self, cluster: ClusterName) -> Result<u64, ApiError> {
-        self.note(format!("lost {cluster}"));
+        self.record(format!("lost {cluster}"));
         Ok(3)
     }
 
     async fn release_brake(&self, cluster: ClusterName) -> Result<BrakeView, ApiError> {
-        self.note(format!("brake {cluster}"));
+        self.record(format!("brake {cluster}"));
         Ok(BrakeView { cluster, replicas: Some(4), home: true })
     }
 
@@ -426,22 +426,22 @@ impl Fleet for FakeFleet {
         moves: u32,
         apply: bool,
     ) -> Result<RebalanceView, ApiError> {
-        self.note(format!("rebalance {cluster} {moves} {apply}"));
+        self.record(format!("rebalance {cluster} {moves} {apply}"));
         Ok(rebalanced(cluster, apply))
     }
 
     async fn replace_electorate(&self, cluster: ClusterName, with: NodeName) -> Result<(), ApiError> {
-        self.note(format!("electorate {cluster} {with}"));
+        self.record(format!("electorate {cluster} {with}"));
         Ok(())
     }
 
     async fn take_over(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
-        self.note(format!("take over {namespace}/{name}"));
+        self.record(format!("take over {namespace}/{name}"));
         Ok(())
     }
 
     async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
-        self.note(format!("delete {namespace}/{name}"));
+        self.record(format!("delete {namespace}/{name}"));
         if name.as_str() != "gone" {
             return Ok(());
         }
@@ -461,7 +461,7 @@ impl Fleet for FakeFleet {
 
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError> {
         if let Some(selector) = filter.selector {
-            self.note(format!("nodes {selector}"));
+            self.record(format!("nodes {selector}"));
         }
         let mut nodes = nodes();
         nodes.retain(|node| filter.cluster.as_ref().is_none_or(|cluster| node.cluster == *cluster));
@@ -478,7 +478,7 @@ impl Fleet for FakeFleet {
 
     async fn decisions(&self, filter: Filter) -> Result<List<DecisionView>, ApiError> {
         if filter.replica.is_some() {
-            self.note(format!("decisions {filter:?}"));
+            self.record(format!("decisions {filter:?}"));
         }
         let mut old = node_decision();
         (old.at, old.reason) = (WallTime(ago(500)), "an older one".to_owned());
@@ -507,7 +507,7 @@ impl Fleet for FakeFleet {
     }
 
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError> {
-        self.note(format!("logs {query:?}"));
+        self.record(format!("logs {query:?}"));
         Ok(b"one\ntwo\xff\n".to_vec())
     }
 
@@ -519,13 +519,13 @@ impl Fleet for FakeFleet {
     ) -> Result<NewToken, ApiError> {
         let Invitation { members, founds } = invitation;
         let several = if members == 1 { String::new() } else { format!(" members {members}") };
-        self.note(format!("token {scope:?} {ttl_seconds}{several}{}", if founds { " founds" } else { "" }));
+        self.record(format!("token {scope:?} {ttl_seconds}{several}{}", if founds { " founds" } else { "" }));
         let hubs = vec!["127.0.0.1:7000".to_owned()];
         Ok(NewToken { token: "codeco1.abc".to_owned(), expires_at: NOW.0, hubs })
     }
 
     async fn panic_actor(&self, member: String, actor: String, times: u32) -> Result<(), ApiError> {
-        self.note(format!("panic {member} {actor} {times}"));
+        self.record(format!("panic {member} {actor} {times}"));
         Ok(())
     }
 
@@ -534,7 +534,7 @@ impl Fleet for FakeFleet {
     }
 
     async fn doctor(&self, filter: Filter) -> Result<DoctorView, ApiError> {
-        self.note(format!("doctor {:?}", filter.node));
+        self.record(format!("doctor {:?}", filter.node));
         let mut view = doctor();
         if filter.node.is_some() {
             view.checks.retain(|check| check.verdict == Verdict::Ok);
@@ -542,13 +542,13 @@ impl Fleet for FakeFleet {
         Ok(view)
     }
 
-    async fn fault(&self, member: String, fault: FaultWish) -> Result<(), ApiError> {
-        self.note(format!("fault {member} {fault:?}"));
+    async fn fault(&self, member: String, fault: FaultSpec) -> Result<(), ApiError> {
+        self.record(format!("fault {member} {fault:?}"));
         Ok(())
     }
 
     async fn leave_node(&self, cluster: ClusterName, node: NodeName) -> Result<(), ApiError> {
-        self.note(format!("leave {cluster}/{node}"));
+        self.record(format!("leave {cluster}/{node}"));
         Ok(())
     }
 
@@ -558,7 +558,7 @@ impl Fleet for FakeFleet {
         node: NodeName,
         forced: bool,
     ) -> Result<Vec<String>, ApiError> {
-        self.note(format!("forget {cluster}/{node} {forced}"));
+        self.record(format!("forget {cluster}/{node} {forced}"));
         Ok(vec!["node edge-1/c is not connected".to_owned()])
     }
 }

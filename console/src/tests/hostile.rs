@@ -10,14 +10,14 @@ use super::fixture::Fixture;
 use crate::failure::ExitClass;
 
 /// The short timeout used in tests of slow clients.
-const MOMENT: Duration = Duration::from_millis(200);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 
-fn is_well(fixture: &Fixture) {
+fn assert_healthy(fixture: &Fixture) {
     let ran = fixture.run(&["get", "nodes"]);
     assert_eq!(ran.class, ExitClass::Done, "{}", ran.stderr);
 }
 
-fn short(change: impl FnOnce(&mut Limits)) -> Fixture {
+fn with_limits(change: impl FnOnce(&mut Limits)) -> Fixture {
     let mut limits = Limits::default();
     change(&mut limits);
     Fixture::with(limits, Role::Hub)
@@ -37,7 +37,7 @@ fn garbage_on_the_port_is_refused_counted_and_reported_once() {
     let report = fixture.report();
     assert_eq!(report.reason, RefusalReason::Handshake);
     assert!(report.peer.is_loopback() && !report.route.is_empty(), "{report:?}");
-    is_well(&fixture);
+    assert_healthy(&fixture);
     assert!(fixture.reports.try_recv().is_err(), "reported once");
 }
 
@@ -46,7 +46,7 @@ fn garbage_inside_tls_is_refused_and_counted() {
     let mut fixture = Fixture::new();
     fixture.raw(b"\x00\x01\x02 garbage\r\n\r\n");
     assert_eq!(fixture.report().reason, RefusalReason::BadHttp);
-    is_well(&fixture);
+    assert_healthy(&fixture);
 }
 
 #[test]
@@ -58,12 +58,12 @@ fn headers_too_many_or_too_large_are_refused() {
         let answer = fixture.raw(format!("GET /api/v1/apps HTTP/1.1\r\nhost: h\r\n{headers}\r\n").as_bytes());
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
     }
-    is_well(&fixture);
+    assert_healthy(&fixture);
 }
 
 #[test]
 fn body_too_large_is_refused_before_or_while_it_is_read() {
-    let fixture = short(|limits| limits.body_bytes_max = 4 << 10);
+    let fixture = with_limits(|limits| limits.body_bytes_max = 4 << 10);
     let head = |more: &str| {
         let token = fixture.token_of(ApiRole::Operator);
         format!("POST /api/v1/apps HTTP/1.1\r\nhost: h\r\nauthorization: Bearer {token}\r\n{more}\r\n\r\n")
@@ -76,27 +76,27 @@ fn body_too_large_is_refused_before_or_while_it_is_read() {
     }
     assert_eq!(fixture.count(RefusalReason::BodyTooLarge), 2);
     assert!(fixture.fleet.calls().is_empty());
-    is_well(&fixture);
+    assert_healthy(&fixture);
 }
 
 #[test]
 fn handshakes_that_never_start_do_not_keep_others_waiting() {
     let fixture = Fixture::new();
     let silent: Vec<_> = (0..40).map(|_| fixture.tcp()).collect();
-    is_well(&fixture);
+    assert_healthy(&fixture);
     drop(silent);
 }
 
 #[test]
 fn headers_that_take_too_long_end_the_connection() {
-    let fixture = short(|limits| limits.headers = MOMENT);
+    let fixture = with_limits(|limits| limits.headers = SHORT_TIMEOUT);
     let answer = fixture.raw(b"GET /api/v1/apps HT");
     assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 408"), "{answer}");
 }
 
 #[test]
 fn body_that_takes_too_long_is_refused() {
-    let mut fixture = short(|limits| limits.body = MOMENT);
+    let mut fixture = with_limits(|limits| limits.body = SHORT_TIMEOUT);
     let token = fixture.token_of(ApiRole::Operator);
     let head = "POST /api/v1/apps HTTP/1.1\r\nhost: h\r\ncontent-length: 10\r\nconnection: close";
     let answer = fixture.raw(format!("{head}\r\nauthorization: Bearer {token}\r\n\r\nabc").as_bytes());
@@ -106,7 +106,7 @@ fn body_that_takes_too_long_is_refused() {
 
 #[test]
 fn handshake_that_takes_too_long_is_cut_off() {
-    let mut fixture = short(|limits| limits.handshake = MOMENT);
+    let mut fixture = with_limits(|limits| limits.handshake = SHORT_TIMEOUT);
     let mut silent = fixture.tcp();
     assert_eq!(silent.read(&mut [0; 10]).unwrap_or(0), 0, "closed by the server");
     assert_eq!(fixture.report().reason, RefusalReason::HandshakeTooSlow);
@@ -114,7 +114,7 @@ fn handshake_that_takes_too_long_is_cut_off() {
 
 #[test]
 fn connection_beyond_the_limit_of_its_address_is_closed_at_once() {
-    let mut fixture = short(|limits| limits.connections_per_peer_max = 2);
+    let mut fixture = with_limits(|limits| limits.connections_per_peer_max = 2);
     let (first, second) = (fixture.tcp(), fixture.tcp());
     let mut third = fixture.tcp();
     assert_eq!(third.read(&mut [0; 10]).unwrap_or(0), 0);

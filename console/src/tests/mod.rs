@@ -1,10 +1,10 @@
 //! Tests of the real client against the real server over TLS. Only the fleet behind the server is fake.
 
 mod commands;
+mod diagnostics;
 mod failures;
 mod fixture;
 pub(crate) mod fleet;
 mod hostile;
-mod looking;
 mod roles;
 mod tables;

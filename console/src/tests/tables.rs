@@ -4,15 +4,15 @@ use codeco_protocol::api::BidAnswer;
 
 use super::fleet::{self, NOW};
 use crate::render::explain::{render, why, why_not};
-use crate::render::{Row, Width, table};
+use crate::render::{Row, TableOptions, table};
 
 fn wide<R: Row>(rows: &[R]) -> String {
-    let width = Width { wide: true, all_namespaces: true, paint: false };
+    let width = TableOptions { wide: true, all_namespaces: true, paint: false };
     table(rows, NOW).render(width)
 }
 
 fn plain<R: Row>(rows: &[R]) -> String {
-    table(rows, NOW).render(Width::default())
+    table(rows, NOW).render(TableOptions::default())
 }
 
 #[test]

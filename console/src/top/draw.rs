@@ -94,7 +94,7 @@ fn list(frame: &mut Frame<'_>, state: &State, area: Rect, now: WallTime) {
     let first = at.saturating_sub(height / 2).min(lines.len().saturating_sub(height));
     let mut text = vec![Text::styled(padded(titles, &widths), Style::new().add_modifier(Modifier::DIM))];
     for (row, line) in lines.iter().enumerate().skip(first).take(height) {
-        text.push(drawn(line, &widths, row == at));
+        text.push(styled_row(line, &widths, row == at));
     }
     frame.render_widget(Paragraph::new(text), area);
 }
@@ -126,7 +126,7 @@ fn fitted(text: &str, width: usize) -> String {
     format!("{kept}…")
 }
 
-fn drawn(line: &Line, widths: &[usize], selected: bool) -> Text<'static> {
+fn styled_row(line: &Line, widths: &[usize], selected: bool) -> Text<'static> {
     let mut spans = Vec::with_capacity(line.cells.len());
     for (cell, width) in line.cells.iter().zip(widths) {
         let colour = match cell.tone {
@@ -139,7 +139,7 @@ fn drawn(line: &Line, widths: &[usize], selected: bool) -> Text<'static> {
         spans.push(Span::styled(format!("{}  ", fitted(&cell.text, *width)), style));
     }
     let mut style = Style::new();
-    if line.heads {
+    if line.is_heading {
         style = style.add_modifier(Modifier::BOLD);
     }
     if selected {

@@ -32,12 +32,12 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::numbers::seconds;
 use crate::session::Session;
-use state::{Data, Outcome, State, View};
+use state::{KeyOutcome, State, View, ViewData};
 
 /// Maximum number of redraws per second.
 const FRAMES_PER_SECOND: u32 = 10;
 /// Redraw interval when nothing changes, to keep the ages up to date.
-const AGES: Duration = Duration::from_secs(1);
+const IDLE_REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of decisions to fetch.
 const DECISIONS_MAX: u32 = 200;
 
@@ -68,23 +68,23 @@ impl TopArgs {
 }
 
 /// Shared state through which the UI controls the polling thread.
-struct Wish {
+struct PollerControl {
     view: AtomicU8,
     ended: AtomicBool,
     /// Set to request an immediate poll.
-    now: Mutex<bool>,
+    poll_now: Mutex<bool>,
     woken: Condvar,
 }
 
-impl Wish {
+impl PollerControl {
     fn wake(&self) {
-        *self.now.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.poll_now.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.woken.notify_all();
     }
 
     /// Waits until the next poll is due.
     fn wait(&self, pause: Duration) {
-        let now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.poll_now.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.woken.wait_timeout_while(now, pause, |now| !*now);
         let (mut now, _) = waited.unwrap_or_else(PoisonError::into_inner);
         *now = false;
@@ -97,22 +97,22 @@ fn watch(
     mut state: State,
     every: Duration,
 ) -> Result<(), Failure> {
-    let wish = Arc::new(Wish {
+    let control = Arc::new(PollerControl {
         view: AtomicU8::new(state.view() as u8),
         ended: AtomicBool::new(false),
-        now: Mutex::new(false),
+        poll_now: Mutex::new(false),
         woken: Condvar::new(),
     });
     let (sender, answers) = sync_channel(1);
-    let asking = {
-        let wish = Arc::clone(&wish);
-        std::thread::spawn(move || ask_on(&client, &wish, &sender, every))
+    let poller = {
+        let wish = Arc::clone(&control);
+        std::thread::spawn(move || poll_loop(&client, &wish, &sender, every))
     };
-    let result = interact(terminal, &mut state, &answers, &wish);
-    wish.ended.store(true, Ordering::Relaxed);
-    wish.wake();
+    let result = interact(terminal, &mut state, &answers, &control);
+    control.ended.store(true, Ordering::Relaxed);
+    control.wake();
     // Detach the thread instead of joining it: it may be blocked on a request.
-    drop((answers, asking));
+    drop((answers, poller));
     result
 }
 
@@ -120,14 +120,14 @@ fn watch(
 fn interact(
     terminal: &mut DefaultTerminal,
     state: &mut State,
-    answers: &Receiver<Result<Data, Failure>>,
-    wish: &Wish,
+    answers: &Receiver<Result<ViewData, Failure>>,
+    control: &PollerControl,
 ) -> Result<(), Failure> {
     let clock = TrustClock::system();
     let frame = Duration::from_secs(1) / FRAMES_PER_SECOND;
     let (mut dirty, mut drawn) = (true, Instant::now());
     loop {
-        if dirty || drawn.elapsed() >= AGES {
+        if dirty || drawn.elapsed() >= IDLE_REDRAW_INTERVAL {
             terminal.draw(|frame| draw::draw(frame, state, clock.now()))?;
             (dirty, drawn) = (false, Instant::now());
         }
@@ -139,15 +139,15 @@ fn interact(
                 break;
             }
             match event::read()? {
-                Event::Key(key) if key.kind != KeyEventKind::Release => match state.press(key) {
-                    Outcome::End => return Ok(()),
-                    Outcome::Look => {
-                        wish.view.store(state.view() as u8, Ordering::Relaxed);
-                        wish.wake();
+                Event::Key(key) if key.kind != KeyEventKind::Release => match state.on_key(key) {
+                    KeyOutcome::Quit => return Ok(()),
+                    KeyOutcome::Refresh => {
+                        control.view.store(state.view() as u8, Ordering::Relaxed);
+                        control.wake();
                         dirty = true;
                     }
-                    Outcome::Draw => dirty = true,
-                    Outcome::Nothing => {}
+                    KeyOutcome::Draw => dirty = true,
+                    KeyOutcome::Nothing => {}
                 },
                 Event::Resize(..) => dirty = true,
                 _ => {}
@@ -158,7 +158,7 @@ fn interact(
         }
         match answers.recv_timeout(Duration::ZERO) {
             Ok(answer) => {
-                state.take(answer.map_err(|failure| failure.body.message));
+                state.on_response(answer.map_err(|failure| failure.body.message));
                 dirty = true;
             }
             Err(RecvTimeoutError::Timeout) => {}
@@ -167,20 +167,25 @@ fn interact(
     }
 }
 
-fn ask_on(client: &Client, wish: &Wish, answers: &SyncSender<Result<Data, Failure>>, every: Duration) {
-    while !wish.ended.load(Ordering::Relaxed) {
-        let view = View::of(wish.view.load(Ordering::Relaxed));
-        if answers.send(ask(client, view)).is_err() {
+fn poll_loop(
+    client: &Client,
+    control: &PollerControl,
+    answers: &SyncSender<Result<ViewData, Failure>>,
+    every: Duration,
+) {
+    while !control.ended.load(Ordering::Relaxed) {
+        let view = View::of(control.view.load(Ordering::Relaxed));
+        if answers.send(fetch(client, view)).is_err() {
             return;
         }
-        wish.wait(every);
+        control.wait(every);
     }
 }
 
 /// Fetches the data of one view.
-fn ask(client: &Client, view: View) -> Result<Data, Failure> {
+fn fetch(client: &Client, view: View) -> Result<ViewData, Failure> {
     let all = Filter::default();
-    let mut data = Data::of(view);
+    let mut data = ViewData::of(view);
     match view {
         View::Fleet => {
             data.clusters = client.list("clusters", &all)?.items;

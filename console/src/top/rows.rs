@@ -6,9 +6,9 @@ use codeco_protocol::api::{ActorState, ActorView, LinkStatus};
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::units::{Micros, WallTime};
 
-use super::state::{Data, View};
+use super::state::{View, ViewData};
 use crate::render::numbers::{age, millis, number};
-use crate::render::{Cell, Column, Row, Tone, Width, explain, table};
+use crate::render::{Cell, Column, Row, TableOptions, Tone, explain, table};
 
 /// A row.
 #[derive(Debug, Clone)]
@@ -17,11 +17,11 @@ pub(super) struct Line {
     pub(super) key: String,
     pub(super) cells: Vec<Cell>,
     /// True if the row is a heading for the rows below it.
-    pub(super) heads: bool,
+    pub(super) is_heading: bool,
 }
 
 fn line(key: String, cells: Vec<Cell>) -> Line {
-    Line { key, cells, heads: false }
+    Line { key, cells, is_heading: false }
 }
 
 /// Returns the column titles of a view.
@@ -37,7 +37,7 @@ pub(super) fn titles(view: View) -> &'static [&'static str] {
 }
 
 /// Returns the rows of a view, in order.
-pub(super) fn lines(data: &Data, now: WallTime) -> Vec<Line> {
+pub(super) fn lines(data: &ViewData, now: WallTime) -> Vec<Line> {
     match data.view {
         View::Fleet => fleet(data),
         View::Actors => actors(&data.actors),
@@ -46,7 +46,7 @@ pub(super) fn lines(data: &Data, now: WallTime) -> Vec<Line> {
     }
 }
 
-fn fleet(data: &Data) -> Vec<Line> {
+fn fleet(data: &ViewData) -> Vec<Line> {
     let mut lines = Vec::new();
     for cluster in &data.clusters {
         let tone = if cluster.nodes_ready == cluster.nodes { Tone::Good } else { Tone::Bad };
@@ -61,7 +61,7 @@ fn fleet(data: &Data) -> Vec<Line> {
             Cell::new(""),
             Cell::new(age(cluster.age_ms)),
         ];
-        lines.push(Line { heads: true, ..line(format!("cluster/{}", cluster.name), cells) });
+        lines.push(Line { is_heading: true, ..line(format!("cluster/{}", cluster.name), cells) });
         let nodes = data.nodes.iter().filter(|node| node.cluster == cluster.name);
         lines.extend(nodes.map(|node| {
             let name = format!("{}/{}", node.cluster, node.name);
@@ -85,7 +85,7 @@ fn fleet(data: &Data) -> Vec<Line> {
 }
 
 /// Returns cells for the number of a node's links that are up, and for its slowest round trip.
-fn links_of(data: &Data, name: &str) -> (Cell, Cell) {
+fn links_of(data: &ViewData, name: &str) -> (Cell, Cell) {
     let measured: Vec<_> =
         data.links.iter().filter(|link| link.from == name && link.status != LinkStatus::Unmeasured).collect();
     let up = measured.iter().filter(|link| link.status == LinkStatus::Up).count();
@@ -106,7 +106,7 @@ fn actors(actors: &[ActorView]) -> Vec<Line> {
     for (member, mut tree) in members {
         tree.sort_by(|a, b| a.name.split('/').cmp(b.name.split('/')));
         let bad = tree.iter().filter(|actor| actor.state != ActorState::Running).count();
-        let (word, tone) = if bad == 0 {
+        let (status, tone) = if bad == 0 {
             ("all run".to_owned(), Tone::Good)
         } else {
             (format!("{bad} do not run"), Tone::Bad)
@@ -114,10 +114,10 @@ fn actors(actors: &[ActorView]) -> Vec<Line> {
         let waiting: u64 = tree.iter().map(|actor| actor.mailbox_depth).sum();
         let rate: f64 = tree.iter().map(|actor| actor.handled_per_second).sum();
         let restarts: u64 = tree.iter().map(|actor| actor.restarts).sum();
-        let mut cells = vec![Cell::new(member), Cell::toned(word, tone), Cell::new(waiting)];
+        let mut cells = vec![Cell::new(member), Cell::toned(status, tone), Cell::new(waiting)];
         cells.extend([Cell::new(""), Cell::new(""), Cell::new(format!("{}/s", number(rate)))]);
         cells.extend([Cell::new(restarts), Cell::new("")]);
-        lines.push(Line { heads: true, ..line(format!("member/{member}"), cells) });
+        lines.push(Line { is_heading: true, ..line(format!("member/{member}"), cells) });
         lines.extend(tree.into_iter().map(actor));
     }
     lines
@@ -146,7 +146,7 @@ fn actor(actor: &ActorView) -> Line {
     line(format!("actor/{}:{}", actor.member, actor.name), cells)
 }
 
-fn apps(data: &Data, now: WallTime) -> Vec<Line> {
+fn apps(data: &ViewData, now: WallTime) -> Vec<Line> {
     let mut lines = Vec::new();
     for app in &data.apps {
         let ready = app.replicas_ready >= app.replicas_wanted;
@@ -160,7 +160,7 @@ fn apps(data: &Data, now: WallTime) -> Vec<Line> {
             Cell::new(""),
             Cell::new(crate::render::numbers::since(app.created_at, now)),
         ];
-        lines.push(Line { heads: true, ..line(format!("app/{}/{}", app.namespace, app.name), cells) });
+        lines.push(Line { is_heading: true, ..line(format!("app/{}/{}", app.namespace, app.name), cells) });
         let replicas = data.replicas.iter().enumerate();
         let own = replicas.filter(|(_, r)| r.app == app.name && r.namespace == app.namespace);
         lines.extend(own.map(|(at, replica)| {
@@ -181,7 +181,7 @@ fn apps(data: &Data, now: WallTime) -> Vec<Line> {
     lines
 }
 
-fn decisions(data: &Data, now: WallTime) -> Vec<Line> {
+fn decisions(data: &ViewData, now: WallTime) -> Vec<Line> {
     let of = |decision: &codeco_protocol::api::DecisionView| {
         let cells = vec![
             Cell::new(crate::render::numbers::since(decision.at, now)),
@@ -198,7 +198,7 @@ fn decisions(data: &Data, now: WallTime) -> Vec<Line> {
 }
 
 /// Returns the detail page for the object of a row, as lines of text.
-pub(super) fn detail(data: &Data, key: &str, now: WallTime) -> Vec<String> {
+pub(super) fn detail(data: &ViewData, key: &str, now: WallTime) -> Vec<String> {
     let text = match (data.view, key.split_once('/')) {
         (View::Decisions, Some((_, id))) => data
             .decisions
@@ -230,7 +230,7 @@ pub(super) fn detail(data: &Data, key: &str, now: WallTime) -> Vec<String> {
         .collect()
 }
 
-fn node(data: &Data, name: &str, now: WallTime) -> Option<String> {
+fn node(data: &ViewData, name: &str, now: WallTime) -> Option<String> {
     let node = data.nodes.iter().find(|node| format!("{}/{}", node.cluster, node.name) == name)?;
     let mut text = fields(node, now);
     for fact in &node.facts {
@@ -238,7 +238,7 @@ fn node(data: &Data, name: &str, now: WallTime) -> Option<String> {
     }
     let links: Vec<_> = data.links.iter().filter(|link| link.from == name).cloned().collect();
     text.push('\n');
-    text += &table(&links, now).render(Width { wide: true, ..Width::default() });
+    text += &table(&links, now).render(TableOptions { wide: true, ..TableOptions::default() });
     Some(text)
 }
 

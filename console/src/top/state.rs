@@ -50,7 +50,7 @@ impl View {
 
 /// The API responses for one view.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Data {
+pub(super) struct ViewData {
     pub(super) view: View,
     pub(super) clusters: Vec<ClusterView>,
     pub(super) nodes: Vec<NodeView>,
@@ -62,7 +62,7 @@ pub(super) struct Data {
     pub(super) warnings: Vec<String>,
 }
 
-impl Data {
+impl ViewData {
     pub(super) fn of(view: View) -> Self {
         Self { view, ..Self::default() }
     }
@@ -70,15 +70,15 @@ impl Data {
 
 /// The action to take after a key press.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum KeyOutcome {
     /// No action.
     Nothing,
     /// Redraw the screen.
     Draw,
     /// Redraw the screen and fetch new data.
-    Look,
+    Refresh,
     /// Exit the program.
-    End,
+    Quit,
 }
 
 /// The detail page of one object, shown in place of the list.
@@ -93,7 +93,7 @@ pub(super) struct Detail {
 pub(super) struct State {
     pub(super) server: String,
     view: View,
-    data: Option<Data>,
+    data: Option<ViewData>,
     /// Error of the last poll, if it failed.
     pub(super) error: Option<String>,
     /// Key of the selected row. The selection follows the key when rows are added or removed.
@@ -126,12 +126,12 @@ impl State {
     }
 
     /// Returns the latest data for the visible view.
-    pub(super) fn data(&self) -> Option<&Data> {
+    pub(super) fn data(&self) -> Option<&ViewData> {
         self.data.as_ref().filter(|data| data.view == self.view)
     }
 
     /// Handles an API response. Data for a view that is no longer visible is dropped.
-    pub(super) fn take(&mut self, answer: Result<Data, String>) {
+    pub(super) fn on_response(&mut self, answer: Result<ViewData, String>) {
         match answer {
             Ok(data) if data.view == self.view => {
                 if !self.paused {
@@ -163,23 +163,23 @@ impl State {
     }
 
     /// Handles a key press.
-    pub(super) fn press(&mut self, key: KeyEvent) -> Outcome {
+    pub(super) fn on_key(&mut self, key: KeyEvent) -> KeyOutcome {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         if control && matches!(key.code, KeyCode::Char('c' | 'd')) {
-            return Outcome::End;
+            return KeyOutcome::Quit;
         }
         if self.typing {
             return self.type_filter(key.code);
         }
         if self.help {
             self.help = false;
-            return Outcome::Draw;
+            return KeyOutcome::Draw;
         }
         match key.code {
-            KeyCode::Char('q') => Outcome::End,
+            KeyCode::Char('q') => KeyOutcome::Quit,
             KeyCode::Char('?') => {
                 self.help = true;
-                Outcome::Draw
+                KeyOutcome::Draw
             }
             KeyCode::Char(digit @ '1'..='4') => self.show(View::of(digit as u8 - b'1')),
             KeyCode::Tab => self.show(self.view.next(1)),
@@ -187,26 +187,26 @@ impl State {
             KeyCode::Char('/') => {
                 self.typing = true;
                 self.detail = None;
-                Outcome::Draw
+                KeyOutcome::Draw
             }
             KeyCode::Char('p') => {
                 self.paused = !self.paused;
-                if self.paused { Outcome::Draw } else { Outcome::Look }
+                if self.paused { KeyOutcome::Draw } else { KeyOutcome::Refresh }
             }
-            KeyCode::Char('r') => Outcome::Look,
+            KeyCode::Char('r') => KeyOutcome::Refresh,
             KeyCode::Enter => self.open(),
             KeyCode::Esc | KeyCode::Backspace => {
                 let closed = self.detail.take().is_some();
                 if !closed {
                     self.filter.clear();
                 }
-                Outcome::Draw
+                KeyOutcome::Draw
             }
-            code => self.travel(code),
+            code => self.move_cursor(code),
         }
     }
 
-    fn type_filter(&mut self, code: KeyCode) -> Outcome {
+    fn type_filter(&mut self, code: KeyCode) -> KeyOutcome {
         match code {
             KeyCode::Enter => self.typing = false,
             KeyCode::Esc => {
@@ -217,36 +217,36 @@ impl State {
                 self.filter.pop();
             }
             KeyCode::Char(c) if self.filter.chars().count() < FILTER_MAX => self.filter.push(c),
-            _ => return Outcome::Nothing,
+            _ => return KeyOutcome::Nothing,
         }
-        Outcome::Draw
+        KeyOutcome::Draw
     }
 
-    fn show(&mut self, view: View) -> Outcome {
+    fn show(&mut self, view: View) -> KeyOutcome {
         if view == self.view {
-            return Outcome::Nothing;
+            return KeyOutcome::Nothing;
         }
         self.view = view;
         (self.selected, self.detail, self.data) = (None, None, None);
         self.filter.clear();
         // A new view has no data yet, so it cannot stay paused.
         self.paused = false;
-        Outcome::Look
+        KeyOutcome::Refresh
     }
 
-    fn open(&mut self) -> Outcome {
+    fn open(&mut self) -> KeyOutcome {
         // Row keys do not depend on the time.
         let rows = self.rows(WallTime(0));
         match rows.get(self.position(&rows)) {
             Some(line) if self.detail.is_none() => {
                 self.detail = Some(Detail { key: line.key.clone(), scroll: 0 });
-                Outcome::Draw
+                KeyOutcome::Draw
             }
-            _ => Outcome::Nothing,
+            _ => KeyOutcome::Nothing,
         }
     }
 
-    fn travel(&mut self, code: KeyCode) -> Outcome {
+    fn move_cursor(&mut self, code: KeyCode) -> KeyOutcome {
         let to = |at: usize, last: usize| match code {
             KeyCode::Char('j') | KeyCode::Down => Some(at.saturating_add(1).min(last)),
             KeyCode::Char('k') | KeyCode::Up => Some(at.saturating_sub(1)),
@@ -259,16 +259,16 @@ impl State {
         if let Some(detail) = &mut self.detail {
             let lines = self.data.as_ref().map(|data| rows::detail(data, &detail.key, WallTime(0)).len());
             let Some(scroll) = to(detail.scroll, lines.unwrap_or(0).saturating_sub(1)) else {
-                return Outcome::Nothing;
+                return KeyOutcome::Nothing;
             };
             detail.scroll = scroll;
-            return Outcome::Draw;
+            return KeyOutcome::Draw;
         }
         let rows = self.rows(WallTime(0));
         let Some(at) = to(self.position(&rows), rows.len().saturating_sub(1)) else {
-            return Outcome::Nothing;
+            return KeyOutcome::Nothing;
         };
         self.selected = rows.get(at).map(|line| line.key.clone());
-        Outcome::Draw
+        KeyOutcome::Draw
     }
 }

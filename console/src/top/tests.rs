@@ -5,11 +5,11 @@ use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use super::draw::draw;
-use super::state::{Data, Outcome, State, View};
+use super::state::{KeyOutcome, State, View, ViewData};
 use crate::tests::fleet::{self, NOW};
 
-fn data(view: View) -> Data {
-    Data {
+fn data(view: View) -> ViewData {
+    ViewData {
         clusters: vec![fleet::cluster()],
         nodes: fleet::nodes(),
         links: fleet::links(),
@@ -17,18 +17,18 @@ fn data(view: View) -> Data {
         apps: vec![fleet::app()],
         replicas: fleet::replicas(),
         decisions: vec![fleet::node_decision(), fleet::cluster_decision()],
-        ..Data::of(view)
+        ..ViewData::of(view)
     }
 }
 
 fn showing(view: View) -> State {
     let mut state = State::new("https://hub:7443".into(), view);
-    state.take(Ok(data(view)));
+    state.on_response(Ok(data(view)));
     state
 }
 
-fn press(state: &mut State, code: KeyCode) -> Outcome {
-    state.press(KeyEvent::new(code, KeyModifiers::NONE))
+fn press(state: &mut State, code: KeyCode) -> KeyOutcome {
+    state.on_key(KeyEvent::new(code, KeyModifiers::NONE))
 }
 
 fn keys(state: &mut State, keys: &str) {
@@ -83,12 +83,16 @@ fn help_lists_every_key_and_any_key_closes_it() {
     let mut state = showing(View::Fleet);
     keys(&mut state, "?");
     insta::assert_snapshot!(screen(&state, 80, 14));
-    assert_eq!(press(&mut state, KeyCode::Char('q')), Outcome::Draw, "it closes the help, and nothing else");
+    assert_eq!(
+        press(&mut state, KeyCode::Char('q')),
+        KeyOutcome::Draw,
+        "it closes the help, and nothing else"
+    );
     assert!(!state.help);
-    assert_eq!(press(&mut state, KeyCode::Char('q')), Outcome::End);
+    assert_eq!(press(&mut state, KeyCode::Char('q')), KeyOutcome::Quit);
     let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
     keys(&mut state, "/");
-    assert_eq!(state.press(interrupt), Outcome::End, "also while something is typed");
+    assert_eq!(state.on_key(interrupt), KeyOutcome::Quit, "also while something is typed");
 }
 
 #[test]
@@ -102,10 +106,10 @@ fn selection_stays_with_its_row_when_rows_come_and_go() {
     assert_eq!(at(&state), "node/edge-1/edge-1-b");
     let mut fewer = data(View::Fleet);
     fewer.nodes.remove(0);
-    state.take(Ok(fewer.clone()));
+    state.on_response(Ok(fewer.clone()));
     assert_eq!(at(&state), "node/edge-1/edge-1-b");
     fewer.nodes.clear();
-    state.take(Ok(fewer));
+    state.on_response(Ok(fewer));
     assert_eq!(at(&state), "cluster/edge-1", "it has gone: the first");
     keys(&mut state, "kkkG");
     assert_eq!(at(&state), "cluster/edge-1", "nothing before the first nor after the last");
@@ -129,13 +133,13 @@ fn filter_shows_only_rows_with_its_text_until_it_is_forgotten() {
 #[test]
 fn view_changes_by_digit_and_tab_and_asks_for_its_own_data_only() {
     let mut state = showing(View::Fleet);
-    assert_eq!(press(&mut state, KeyCode::Char('1')), Outcome::Nothing, "it is in sight already");
-    assert_eq!(press(&mut state, KeyCode::BackTab), Outcome::Look);
+    assert_eq!(press(&mut state, KeyCode::Char('1')), KeyOutcome::Nothing, "it is in sight already");
+    assert_eq!(press(&mut state, KeyCode::BackTab), KeyOutcome::Refresh);
     assert_eq!(state.view(), View::Decisions);
     assert!(screen(&state, 80, 5).contains("asking…"));
-    state.take(Ok(data(View::Fleet)));
+    state.on_response(Ok(data(View::Fleet)));
     assert!(screen(&state, 80, 5).contains("asking…"), "an answer that comes too late is of another view");
-    state.take(Ok(data(View::Decisions)));
+    state.on_response(Ok(data(View::Decisions)));
     assert!(screen(&state, 80, 5).contains("media/origin-0"));
     press(&mut state, KeyCode::Tab);
     assert_eq!(state.view(), View::Fleet);
@@ -145,14 +149,14 @@ fn view_changes_by_digit_and_tab_and_asks_for_its_own_data_only() {
 fn picture_held_still_stays_and_errors_say_that_it_is_old() {
     let mut state = showing(View::Fleet);
     keys(&mut state, "p");
-    state.take(Ok(Data::of(View::Fleet)));
+    state.on_response(Ok(ViewData::of(View::Fleet)));
     let held = screen(&state, 110, 8);
     assert!(held.contains("edge-1-b") && held.contains("held still"), "{held}");
-    state.take(Err("cannot reach the hub\u{1b}[2J".into()));
+    state.on_response(Err("cannot reach the hub\u{1b}[2J".into()));
     let old = screen(&state, 110, 8);
     assert!(old.contains("what is shown is old: cannot reach the hub [2J"), "{old}");
-    assert_eq!(press(&mut state, KeyCode::Char('p')), Outcome::Look);
-    state.take(Ok(Data::of(View::Fleet)));
+    assert_eq!(press(&mut state, KeyCode::Char('p')), KeyOutcome::Refresh);
+    state.on_response(Ok(ViewData::of(View::Fleet)));
     assert!(screen(&state, 110, 8).contains("there is nothing to show"));
 }
 

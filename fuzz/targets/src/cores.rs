@@ -31,8 +31,8 @@ fn messages(input: &mut Input<'_>) -> Vec<ControlMessage> {
 }
 
 /// Advances the clock, by milliseconds or by many hours.
-fn pass(now: &mut BootTime, input: &mut Input<'_>) {
-    let step = input.word();
+fn advance_clock(now: &mut BootTime, input: &mut Input<'_>) {
+    let step = input.read_u16();
     let millis = if step > 60_000 { u64::from(step) * 1_000 } else { u64::from(step) };
     now.0 = now.0.saturating_add(millis * 1_000);
 }
@@ -61,15 +61,15 @@ fn extreme_records<R: WireMessage>(all: &[R]) -> Vec<Vec<u8>> {
 
 /// Builds inputs in which member 2 sends the messages in order, each time with one message set to extreme
 /// values. `then` appends steps after every message.
-fn extreme_stories(before: &Seed, all: &[ControlMessage], then: &dyn Fn(Seed) -> Seed) -> Vec<Vec<u8>> {
-    let said = |seed: Seed, message: &ControlMessage| {
+fn extreme_sequences(before: &Seed, all: &[ControlMessage], then: &dyn Fn(Seed) -> Seed) -> Vec<Vec<u8>> {
+    let send = |seed: Seed, message: &ControlMessage| {
         then(seed.byte(0).byte(1).message(&samples::batch(vec![message.clone()])))
     };
     let each = |at: usize| {
         extremes(&samples::batch(vec![all[at].clone()])).into_iter().map(move |body| {
-            let seed = all[..at].iter().fold(before.clone(), said);
+            let seed = all[..at].iter().fold(before.clone(), send);
             let seed = then(seed.byte(0).byte(1).piece(&body));
-            all[at + 1..].iter().fold(seed, said).0
+            all[at + 1..].iter().fold(seed, send).0
         })
     };
     (0..all.len()).flat_map(each).collect()

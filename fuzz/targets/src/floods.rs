@@ -58,10 +58,10 @@ fn home_flooded_with_copies_keeps_so_many_bytes_and_answers_for_no_more() {
         let records = wire::encode(&AppRecords(vec![record])).expect("within its limit");
         sent += records.len();
         let message = ControlMessage::Keep { app, epoch, revision: 1, records: records.into() };
-        home.handle(BootTime(1_000), HomeInput::Copy { from: samples::OTHER, message }, &mut out);
+        home.handle(BootTime(1_000), HomeInput::Backup { from: samples::OTHER, message }, &mut out);
         out.clear();
     }
-    let kept: usize = home.copies().map(|(_, copy)| copy.records.len()).sum();
+    let kept: usize = home.backups().map(|(_, copy)| copy.records.len()).sum();
     assert!(sent > BYTES_MAX && kept <= BYTES_MAX, "{kept} of {sent} bytes are kept");
     assert!(kept > BYTES_MAX / 2, "and not nothing: {kept}");
 }
@@ -85,7 +85,7 @@ fn membership_flooded_with_members_and_votes_knows_so_many() {
     // Votes by unknown members about unknown members.
     for n in 0..20_000_u128 {
         let (observer, target) = (MemberId(1_000_000 + n), MemberId(2_000_000 + n));
-        hear(&mut ring, Rumor::Vote { observer, target, life, stands: true, number: 1 });
+        hear(&mut ring, Rumor::Vote { observer, target, life, active: true, number: 1 });
     }
     let members = ring.members();
     assert_eq!(members.len(), MEMBERS_MAX);

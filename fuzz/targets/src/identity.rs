@@ -11,7 +11,7 @@ pub(crate) mod identity_texts {
 
     use crate::samples;
 
-    fn reads<T: FromStr + Display + Debug + PartialEq>(text: &str) {
+    fn check_round_trip<T: FromStr + Display + Debug + PartialEq>(text: &str) {
         if let Ok(value) = text.parse::<T>() {
             let again = value.to_string().parse::<T>().ok();
             assert_eq!(again, Some(value), "{text:?} reads as what it is written as");
@@ -20,14 +20,14 @@ pub(crate) mod identity_texts {
 
     pub(crate) fn run(data: &[u8]) {
         let text = String::from_utf8_lossy(data);
-        reads::<SpiffeId>(&text);
-        reads::<TrustDomain>(&text);
-        reads::<Serial>(&text);
-        reads::<TokenId>(&text);
-        reads::<ClusterName>(&text);
-        reads::<MemberId>(&text);
-        reads::<AppUid>(&text);
-        reads::<Incarnation>(&text);
+        check_round_trip::<SpiffeId>(&text);
+        check_round_trip::<TrustDomain>(&text);
+        check_round_trip::<Serial>(&text);
+        check_round_trip::<TokenId>(&text);
+        check_round_trip::<ClusterName>(&text);
+        check_round_trip::<MemberId>(&text);
+        check_round_trip::<AppUid>(&text);
+        check_round_trip::<Incarnation>(&text);
         if let Ok(token) = text.parse::<JoinToken>() {
             assert_eq!(token.to_text().parse(), Ok(token), "{text:?}");
         }

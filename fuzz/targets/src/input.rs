@@ -32,13 +32,13 @@ impl<'a> Input<'a> {
     }
 
     /// Reads two bytes, little endian.
-    pub(crate) fn word(&mut self) -> u16 {
+    pub(crate) fn read_u16(&mut self) -> u16 {
         u16::from_le_bytes([self.byte(), self.byte()])
     }
 
     /// Reads a length-prefixed piece, cut short at the end of the input.
     pub(crate) fn piece(&mut self) -> &'a [u8] {
-        let len = usize::from(self.word()).min(self.0.len());
+        let len = usize::from(self.read_u16()).min(self.0.len());
         let (piece, rest) = self.0.split_at(len);
         self.0 = rest;
         piece
@@ -64,7 +64,7 @@ impl Seed {
 
     /// Appends two bytes, little endian.
     #[must_use]
-    pub(crate) fn word(mut self, word: u16) -> Self {
+    pub(crate) fn push_u16(mut self, word: u16) -> Self {
         self.0.extend(word.to_le_bytes());
         self
     }
@@ -72,8 +72,8 @@ impl Seed {
     /// Appends a length-prefixed piece. A piece that is too long is replaced by an empty one.
     #[must_use]
     pub(crate) fn piece(self, piece: &[u8]) -> Self {
-        let Ok(len) = u16::try_from(piece.len()) else { return self.word(0) };
-        let mut seed = self.word(len);
+        let Ok(len) = u16::try_from(piece.len()) else { return self.push_u16(0) };
+        let mut seed = self.push_u16(len);
         seed.0.extend(piece);
         seed
     }
@@ -140,7 +140,7 @@ pub(crate) fn read_frame<M: WireMessage + Debug>(frame: &[u8]) -> Option<M> {
 }
 
 /// Extreme integer values in bincode's variable-length encoding.
-const ENDS: [&[u8]; 5] = [
+const EXTREME_INTEGERS: [&[u8]; 5] = [
     &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
     &[0xfd, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
     &[0xfd, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
@@ -167,7 +167,7 @@ pub(crate) fn extremes<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
     let mut found = std::collections::BTreeSet::new();
     for at in 0..body.len() {
         let end = (at + number_len(body[at])).min(body.len());
-        for number in ENDS {
+        for number in EXTREME_INTEGERS {
             let changed = [&body[..at], number, &body[end..]].concat();
             if wire::decode::<M>(&framed::<M>(&changed)).is_ok() {
                 found.insert(changed);
@@ -175,7 +175,7 @@ pub(crate) fn extremes<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
             }
         }
         // Also try the maximum minus one, which survives the first increment.
-        let changed = [&body[..at], ENDS[2], &body[end..]].concat();
+        let changed = [&body[..at], EXTREME_INTEGERS[2], &body[end..]].concat();
         if wire::decode::<M>(&framed::<M>(&changed)).is_ok() {
             found.insert(changed);
         }

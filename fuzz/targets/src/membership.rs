@@ -2,7 +2,9 @@
 
 /// Sends arbitrary inputs to a member of a small cluster.
 pub(crate) mod ring {
-    use codeco_membership::{MEMBERS_MAX, MembershipInput, MembershipOutput, Parting, Ring, RingConfig};
+    use codeco_membership::{
+        DisconnectReason, MEMBERS_MAX, MembershipInput, MembershipOutput, Ring, RingConfig,
+    };
     use codeco_protocol::gossip::{GossipMessage, Life, Probe};
     use codeco_protocol::ids::MemberId;
     use codeco_protocol::units::BootTime;
@@ -45,12 +47,12 @@ pub(crate) mod ring {
 
     fn step(input: &mut Input<'_>, now: &mut BootTime) -> Vec<MembershipInput> {
         match input.byte() % 10 {
-            0 => vec![MembershipInput::Known(member(input.byte()))],
+            0 => vec![MembershipInput::Discovered(member(input.byte()))],
             1 => vec![MembershipInput::Connected(member(input.byte()))],
             2 => {
-                let parting =
-                    [Parting::Lost, Parting::Unneeded, Parting::Left][usize::from(input.byte() % 3)];
-                vec![MembershipInput::Disconnected { member: member(input.byte()).id, parting }]
+                let parting = [DisconnectReason::Lost, DisconnectReason::Unneeded, DisconnectReason::Left]
+                    [usize::from(input.byte() % 3)];
+                vec![MembershipInput::Disconnected { member: member(input.byte()).id, reason: parting }]
             }
             3 => vec![MembershipInput::DialFailed(member(input.byte()).id)],
             4 => {
@@ -67,7 +69,7 @@ pub(crate) mod ring {
             }
             7 => vec![MembershipInput::Forget(member(input.byte()).id)],
             _ => {
-                now.0 = now.0.saturating_add(u64::from(input.word()) * 1_000);
+                now.0 = now.0.saturating_add(u64::from(input.read_u16()) * 1_000);
                 vec![MembershipInput::Tick]
             }
         }
@@ -85,24 +87,25 @@ pub(crate) mod ring {
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
         let life = Life { started: 5, refutations: 0 };
         let rumors = samples::rumors(life);
-        let probe = Probe::Ping { sequence: 3, heard_you: true, view: 9 };
+        let probe = Probe::Ping { sequence: 3, reverse_path_ok: true, view: 9 };
         let each = rumors.iter().fold(Seed::default(), |seed, rumor| {
             let message = GossipMessage::Rumors(vec![rumor.clone()]);
-            seed.byte(5).byte(1).message(&message).byte(8).word(300).byte(4).byte(2).message(&probe)
+            seed.byte(5).byte(1).message(&message).byte(8).push_u16(300).byte(4).byte(2).message(&probe)
         });
         let all = Seed::default().byte(5).byte(1).message(&GossipMessage::Rumors(rumors));
-        let away = (0..8)
-            .fold(Seed::default(), |seed, n| seed.byte(2).byte(0).byte(n).byte(3).byte(n).byte(8).word(900));
-        let late = (0..8).fold(all.clone(), |seed, n| seed.byte(8).word(60_000).byte(1).byte(n));
+        let away = (0..8).fold(Seed::default(), |seed, n| {
+            seed.byte(2).byte(0).byte(n).byte(3).byte(n).byte(8).push_u16(900)
+        });
+        let late = (0..8).fold(all.clone(), |seed, n| seed.byte(8).push_u16(60_000).byte(1).byte(n));
         [each, all, away, late].map(|seed| seed.0).to_vec()
     }
 
     pub(crate) fn extremes() -> Vec<Vec<u8>> {
         let rumors = samples::rumors(Life { started: 5, refutations: 0 });
         let messages = rumors.into_iter().map(|rumor| GossipMessage::Rumors(vec![rumor]));
-        let said = |body: Vec<u8>| {
-            Seed::default().byte(5).byte(1).piece(&body).byte(8).word(900).byte(6).byte(2).piece(&body).0
+        let send = |body: Vec<u8>| {
+            Seed::default().byte(5).byte(1).piece(&body).byte(8).push_u16(900).byte(6).byte(2).piece(&body).0
         };
-        messages.flat_map(|message| crate::input::extremes(&message)).map(said).collect()
+        messages.flat_map(|message| crate::input::extremes(&message)).map(send).collect()
     }
 }

@@ -15,7 +15,7 @@ use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::demands::{Demands, Level, NodeTraits, PlaceRules, SpreadLimits};
 use codeco_protocol::gossip::{
-    Delta, Fact, GateFact, GateState, GossipMessage, HORIZON, Hint, Life, LoadFact, LoadSeries, Mark,
+    Delta, Fact, GateFact, GateState, GossipMessage, HORIZON, Hint, Life, LoadFact, LoadSeries, MapVersion,
     ModelFact, NOWHERE, ReplicaFact, ReplicaState, Rumor, WINDOW, Weights,
 };
 use codeco_protocol::ids::{
@@ -38,7 +38,7 @@ pub(crate) use identity::{
     trust,
 };
 pub(crate) use records::{
-    app_records, app_spec, elector_records, home_records, lead_records, ledger_records, nested_copies,
+    app_records, app_spec, elector_records, home_records, lead_records, ledger_records, nested_backups,
 };
 
 /// The member under test, which receives all messages.
@@ -218,7 +218,7 @@ pub(crate) fn replica_fact() -> Fact {
 pub(crate) fn signed_state() -> OwnState {
     let sign = std::sync::Arc::new(|text: &[u8]| key().sign(text).ok());
     let mut state = OwnState::signed(9, Signer { domain: DOMAIN.to_owned(), owner: node(1), sign });
-    state.set(&FactKey::App(codeco_protocol::ids::AppUid(0)), replica_fact());
+    state.set(&FactKey::App(AppUid(0)), replica_fact());
     state.set(&FactKey::Dialable, Fact::Dialable(false));
     state.remove(&FactKey::Dialable);
     state
@@ -229,13 +229,10 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
         incarnation: 9,
         from: 0,
         to: 3,
-        facts: vec![
-            (&FactKey::App(codeco_protocol::ids::AppUid(0)).to_owned(), 1, Some(Arc::new(replica_fact()))),
-            ("x".to_owned(), 3, None),
-        ],
+        facts: vec![("replica/0".to_owned(), 1, Some(Arc::new(replica_fact()))), ("x".to_owned(), 3, None)],
     };
     let life = Life { started: 5, refutations: 1 };
-    let mark = Mark { incarnation: 9, version: 3 };
+    let mark = MapVersion { incarnation: 9, version: 3 };
     let mut messages = vec![
         GossipMessage::State(delta()),
         GossipMessage::Hints(vec![
@@ -246,7 +243,7 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
         GossipMessage::Have(vec![(OTHER, mark)]),
         GossipMessage::Relay { owner: node(2), delta: delta() },
         GossipMessage::Point(coordinate()),
-        GossipMessage::Offer(vec![(OTHER, mark), (OWN, Mark::default())]),
+        GossipMessage::Offer(vec![(OTHER, mark), (OWN, MapVersion::default())]),
     ];
     let mut state = signed_state();
     let chain: Vec<Vec<u8>> = chain();
@@ -257,8 +254,8 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
 pub(crate) fn rumors(life: Life) -> Vec<Rumor> {
     vec![
         Rumor::Alive { member: node(3), life },
-        Rumor::Vote { observer: OTHER, target: MemberId(3), life, stands: true, number: 1 },
-        Rumor::Vote { observer: OTHER, target: OWN, life, stands: true, number: 2 },
+        Rumor::Vote { observer: OTHER, target: MemberId(3), life, active: true, number: 1 },
+        Rumor::Vote { observer: OTHER, target: OWN, life, active: true, number: 2 },
         Rumor::Accused { member: MemberId(3), life },
         Rumor::Left { member: MemberId(3), life },
         Rumor::Dead(vec![(MemberId(3), life), (OWN, life)]),
@@ -280,7 +277,7 @@ pub(crate) fn model() -> ModelFact {
         nodes: 3,
         step_ms: 300_000,
         losses: vec![("model".to_owned(), 12)],
-        doing: "waits".to_owned(),
+        activity: "waits".to_owned(),
     }
 }
 
@@ -306,7 +303,7 @@ pub(crate) fn learning_gossip() -> GossipMessage {
     GossipMessage::State(Delta { incarnation: 1, from: 0, to: 3, facts })
 }
 
-pub(crate) fn questions() -> Vec<InspectRequest> {
+pub(crate) fn inspect_requests() -> Vec<InspectRequest> {
     vec![
         InspectRequest::Events,
         InspectRequest::Decisions(Some((namespace("default"), app_name("shop")))),
@@ -321,7 +318,7 @@ pub(crate) fn questions() -> Vec<InspectRequest> {
 
 pub(crate) fn app_pages(records: Vec<HomeRecord>) -> AppPages {
     let heard = (service("front"), 0, 1, node_name("n1"), token(1, term(1, OTHER), 1), RunPhase::Ready);
-    let page = AppPage { uid: APP, records, heard: vec![heard], keepers: vec![OTHER, MemberId(3)] };
+    let page = AppPage { uid: APP, records, reports: vec![heard], keepers: vec![OTHER, MemberId(3)] };
     AppPages { apps: vec![page], more: true }
 }
 

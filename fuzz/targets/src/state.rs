@@ -6,8 +6,8 @@ pub(crate) mod state_merge {
     use std::collections::BTreeMap;
 
     use codeco_membership::{OwnState, View, Views};
-    use codeco_protocol::gossip::{Fact, GossipMessage};
-    use codeco_protocol::ids::{Identity, MemberId};
+    use codeco_protocol::gossip::{Fact, FactKey, GossipMessage};
+    use codeco_protocol::ids::{AppUid, Identity, MemberId};
     use codeco_protocol::units::{BootTime, WallTime};
 
     use crate::input::{Input, Seed, read_body};
@@ -40,13 +40,11 @@ pub(crate) mod state_merge {
             match input.byte() % 8 {
                 0 | 1 => {
                     let (n, key, value) = (input.byte(), input.byte(), input.byte());
-                    own[usize::from(n % 2)]
-                        .set(&FactKey::App(codeco_protocol::ids::AppUid((key % 40).into())), fact(value));
+                    own[usize::from(n % 2)].set(&FactKey::App(AppUid((key % 40).into())), fact(value));
                 }
                 2 => {
                     let (n, key) = (input.byte(), input.byte());
-                    own[usize::from(n % 2)]
-                        .remove(&FactKey::App(codeco_protocol::ids::AppUid((key % 40).into())));
+                    own[usize::from(n % 2)].remove(&FactKey::App(AppUid((key % 40).into())));
                 }
                 3 => {
                     // Deliver an honest owner's delta, from any version, to any receiver.
@@ -93,7 +91,7 @@ pub(crate) mod state_merge {
         let views = &mut views[usize::from(to % 3)];
         match read_body::<GossipMessage>(input.piece()) {
             Some(GossipMessage::State(delta) | GossipMessage::Relay { delta, .. }) => {
-                let _ = views.brings_news(owner.id, &delta);
+                let _ = views.is_newer(owner.id, &delta);
                 let _ = views.apply(now, &owner, delta);
             }
             Some(GossipMessage::Sealed(mut sealed)) => {
@@ -117,10 +115,10 @@ pub(crate) mod state_merge {
         let view = views.get(owner.id);
         let facts = view.into_iter().flat_map(View::facts);
         let facts: BTreeMap<_, _> = facts.map(|(key, fact)| (key.to_owned(), fact.clone())).collect();
-        let said = own.as_view(owner, BootTime(0));
+        let owners_view = own.as_view(owner, BootTime(0));
         assert_eq!(
             facts,
-            said.facts().map(|(key, fact)| (key.to_owned(), fact.clone())).collect(),
+            owners_view.facts().map(|(key, fact)| (key.to_owned(), fact.clone())).collect(),
             "it is the owner's"
         );
         facts
@@ -154,16 +152,16 @@ pub(crate) mod state_merge {
                 .byte(random.u8(..3))
                 .byte(random.u8(..8));
         }
-        let told = samples::gossip().into_iter().fold(Seed::default(), |seed, message| {
+        let hostile_deltas = samples::gossip().into_iter().fold(Seed::default(), |seed, message| {
             seed.byte(5).byte(0).byte(0).message(&message).byte(5).byte(1).byte(1).message(&message)
         });
-        vec![story.clone().0, told.clone().0, [story.0, told.0].concat()]
+        vec![story.clone().0, hostile_deltas.clone().0, [story.0, hostile_deltas.0].concat()]
     }
 
     pub(crate) fn extremes() -> Vec<Vec<u8>> {
-        let said = |body: Vec<u8>| {
+        let send = |body: Vec<u8>| {
             Seed::default().byte(5).byte(0).byte(0).piece(&body).byte(6).byte(0).byte(0).piece(&body).0
         };
-        samples::gossip().iter().flat_map(crate::input::extremes).map(said).collect()
+        samples::gossip().iter().flat_map(crate::input::extremes).map(send).collect()
     }
 }

@@ -123,7 +123,7 @@ pub(crate) mod wire_gossip {
                 );
             }
             Some(GossipMessage::Hints(hints)) => hints.iter().for_each(|hint| {
-                let _ = hint.is_somewhere();
+                let _ = hint.has_address();
             }),
             _ => {}
         }
@@ -148,7 +148,7 @@ pub(crate) mod wire_probe {
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
         let probes = [
-            Probe::Ping { sequence: 300, heard_you: true, view: 70_000 },
+            Probe::Ping { sequence: 300, reverse_path_ok: true, view: 70_000 },
             Probe::Pong { sequence: 300, view: u32::MAX },
             Probe::Echo { nonce: 9 },
             Probe::Echoed { nonce: 9 },
@@ -168,7 +168,7 @@ pub(crate) mod wire_control {
             let _ = message.addressee();
             if let ControlMessage::Bid { lines, .. } = message {
                 // Filter reasons are shown to users unchanged, so formatting them must not panic.
-                lines.iter().flat_map(|line| &line.obstacles).for_each(|(_, obstacle)| {
+                lines.iter().flat_map(|line| &line.filter_reasons).for_each(|(_, obstacle)| {
                     let _ = obstacle.to_string();
                 });
             }
@@ -201,10 +201,10 @@ pub(crate) mod wire_inspection {
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
-        let mut seeds: Vec<_> = samples::questions().iter().flat_map(seeds_of).collect();
+        let mut seeds: Vec<_> = samples::inspect_requests().iter().flat_map(seeds_of).collect();
         seeds.extend(seeds_of(&InspectReply(Ok(vec![7; 9]))));
         seeds.extend(seeds_of(&InspectReply(Err("no".to_owned()))));
-        for records in [samples::app_records(), samples::home_records(), samples::nested_copies(400)] {
+        for records in [samples::app_records(), samples::home_records(), samples::nested_backups(400)] {
             seeds.extend(seeds_of(&samples::app_pages(records)));
         }
         seeds
@@ -226,19 +226,19 @@ pub(crate) mod wire_learning {
             let _ = Forecaster::new(weights.values);
         }
         let model = read::<ModelFact>(data);
-        model.iter().for_each(judge);
+        model.iter().for_each(check_model);
         let Some(GossipMessage::State(delta)) = read::<GossipMessage>(data) else { return };
         for (.., fact) in delta.facts {
             match fact.as_deref() {
                 Some(Fact::Load(load)) => drop(load.check()),
-                Some(Fact::Model(model)) => judge(model),
+                Some(Fact::Model(model)) => check_model(model),
                 Some(Fact::Gate(gate)) => drop(gate.check()),
                 _ => {}
             }
         }
     }
 
-    fn judge(model: &ModelFact) {
+    fn check_model(model: &ModelFact) {
         let _ = model.check();
         if let Ok(forecaster) = Forecaster::decode(model) {
             assert!(forecaster.values().iter().all(|value| value.is_finite()), "weights are numbers");

@@ -18,50 +18,54 @@ pub(super) const ANNOTATION: &str = "codeco.he-codeco.eu/hub";
 
 /// The action that a hub takes on an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum ClaimAction {
     /// The object is this hub's: apply its spec and write its status.
     Serve,
     /// Claim the object for this hub.
     Claim,
     /// The object's hub is unreachable: only write its status.
-    Tell,
+    WriteStatus,
     /// Do nothing: the object belongs to another hub, or this hub may not claim it.
-    Leave,
+    Ignore,
 }
 
 /// The facts about this hub that decide its action on an object.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Standing<'a> {
+pub(super) struct ClaimContext<'a> {
     pub(super) own: MemberId,
     /// True if this hub holds the Lease.
-    pub(super) leads: bool,
+    pub(super) holds_lease: bool,
     /// Members that are alive.
-    pub(super) heard: &'a BTreeSet<MemberId>,
+    pub(super) alive: &'a BTreeSet<MemberId>,
 }
 
 /// Returns the value of the claim annotation for hub `own`.
-pub(super) fn mark(own: MemberId, object: &DynamicObject) -> String {
+pub(super) fn claim_value(own: MemberId, object: &DynamicObject) -> String {
     format!("{own}/{}", object.uid().unwrap_or_default())
 }
 
 /// Returns the hub that has claimed an object, if any.
-pub(super) fn claimed(object: &DynamicObject) -> Option<&str> {
+pub(super) fn claimed_by(object: &DynamicObject) -> Option<&str> {
     let (hub, uid) = object.annotations().get(ANNOTATION)?.split_once('/')?;
     (Some(uid) == object.metadata.uid.as_deref()).then_some(hub)
 }
 
-impl Standing<'_> {
+impl ClaimContext<'_> {
     /// Returns the action for an object whose application the fleet lists as `app`.
-    pub(super) fn part(&self, object: &DynamicObject, app: Option<&AppView>) -> Part {
-        let is_heard = |hub: &str| self.heard.iter().any(|member| member.to_string() == hub);
-        match claimed(object) {
-            Some(hub) if hub == self.own.to_string() => Part::Serve,
-            None if self.leads => Part::Claim,
-            Some(hub) if self.leads && !is_heard(hub) => {
+    pub(super) fn action(&self, object: &DynamicObject, app: Option<&AppView>) -> ClaimAction {
+        let is_alive = |hub: &str| self.alive.iter().any(|member| member.to_string() == hub);
+        match claimed_by(object) {
+            Some(hub) if hub == self.own.to_string() => ClaimAction::Serve,
+            None if self.holds_lease => ClaimAction::Claim,
+            Some(hub) if self.holds_lease && !is_alive(hub) => {
                 // No other member is named as the home, so this hub has adopted the application.
-                if app.is_some_and(|app| app.home.is_none()) { Part::Claim } else { Part::Tell }
+                if app.is_some_and(|app| app.home.is_none()) {
+                    ClaimAction::Claim
+                } else {
+                    ClaimAction::WriteStatus
+                }
             }
-            _ => Part::Leave,
+            _ => ClaimAction::Ignore,
         }
     }
 }
@@ -78,24 +82,24 @@ mod tests {
         object.metadata.uid = Some("1".to_owned());
         let part = |object: &DynamicObject, leads: bool, heard: &[MemberId]| {
             let heard = heard.iter().copied().collect();
-            Standing { own, leads, heard: &heard }.part(object, None)
+            ClaimContext { own, holds_lease: leads, alive: &heard }.action(object, None)
         };
-        assert_eq!(part(&object, true, &[]), Part::Claim);
-        assert_eq!(part(&object, false, &[]), Part::Leave);
+        assert_eq!(part(&object, true, &[]), ClaimAction::Claim);
+        assert_eq!(part(&object, false, &[]), ClaimAction::Ignore);
 
         let by = |hub: MemberId| {
             let mut object = object.clone();
-            let mark = mark(hub, &object);
+            let mark = claim_value(hub, &object);
             object.annotations_mut().insert(ANNOTATION.to_owned(), mark);
             object
         };
-        assert_eq!(part(&by(own), false, &[]), Part::Serve, "whoever holds the Lease");
-        assert_eq!(part(&by(other), true, &[other]), Part::Leave);
-        assert_eq!(part(&by(other), true, &[]), Part::Tell);
-        assert_eq!(part(&by(other), false, &[]), Part::Leave);
+        assert_eq!(part(&by(own), false, &[]), ClaimAction::Serve, "whoever holds the Lease");
+        assert_eq!(part(&by(other), true, &[other]), ClaimAction::Ignore);
+        assert_eq!(part(&by(other), true, &[]), ClaimAction::WriteStatus);
+        assert_eq!(part(&by(other), false, &[]), ClaimAction::Ignore);
 
         let mut copy = by(other);
         copy.metadata.uid = Some("2".to_owned());
-        assert_eq!(part(&copy, true, &[]), Part::Claim, "a mark that was copied is nobody's");
+        assert_eq!(part(&copy, true, &[]), ClaimAction::Claim, "a mark that was copied is nobody's");
     }
 }

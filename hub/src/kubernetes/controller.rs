@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use codeco_actors::acm::fleet::Fleet;
 use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::kubernetes::WatchAgain;
-use codeco_actors::kubernetes::lease::{self, Candidacy, Held};
+use codeco_actors::kubernetes::WatchBackoff;
+use codeco_actors::kubernetes::lease::{self, Candidacy, LeaseExpiry};
 use codeco_protocol::api::{AppPhase, AppView, ReplicaView, rfc3339};
 use codeco_protocol::ids::{AppName, MemberId, Namespace};
 use codeco_protocol::units::{BootTime, Micros};
@@ -25,28 +25,28 @@ use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Client, ResourceExt as _};
 use tokio::sync::watch;
 
-use super::claim::{Part, Standing, claimed};
-use super::events::{Teller, news};
-use super::objects::{FINALIZER, hold, let_go, manifest, resource, tell};
+use super::claim::{ClaimAction, ClaimContext, claimed_by};
+use super::events::{AppEventRecorder, events_since};
+use super::objects::{FINALIZER, claim_object, manifest, remove_finalizer, resource, write_status};
 use super::status::AppStatus;
 use crate::fleet::Filter;
 
 /// Interval between reconciliations.
-const LOOK: Duration = Duration::from_millis(500);
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum back-off between attempts to restart the watch.
-const AWAY_MAX: Duration = Duration::from_secs(3);
+const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// Delay before the controller restarts after a failure.
 const RESTART: Duration = Duration::from_secs(1);
 /// Maximum number of objects served.
 const OBJECTS_MAX: usize = 16_384;
 /// Delay before retrying an apply that was refused temporarily: an application of that name was still being
 /// deleted, or the home was full.
-const AGAIN: Micros = Micros::from_secs(5);
+const CONFLICT_RETRY: Micros = Micros::from_secs(5);
 /// HTTP status of such a temporary refusal.
 const CONFLICT: u16 = 409;
 /// Minimum interval between status writes in which only numbers have changed, such as the time for which a
 /// node has been silent.
-const FIGURES: Micros = Micros::from_secs(60);
+const NUMBERS_ONLY_INTERVAL: Micros = Micros::from_secs(60);
 
 /// Failure to create a client for the cluster that holds the applications.
 #[derive(Debug, thiserror::Error)]
@@ -63,23 +63,23 @@ pub(crate) async fn connect(from: &str) -> Result<Client, KubernetesError> {
 }
 
 /// An object and the state of its reconciliation.
-struct Served {
+struct TrackedObject {
     object: DynamicObject,
     /// The generation last applied to the fleet, with the error message if it was refused.
-    taken: Option<(i64, Result<(), String>)>,
+    applied: Option<(i64, Result<(), String>)>,
     /// Time of the next apply after a temporary refusal. `written_status` is the status last written to the
     /// object.
-    again: Option<BootTime>,
-    told: Option<AppStatus>,
+    retry_at: Option<BootTime>,
+    written_status: Option<AppStatus>,
     /// Time of the last status write.
-    told_at: BootTime,
+    written_at: BootTime,
 }
 
-impl Served {
+impl TrackedObject {
     /// Returns `true` if `generation` must be applied to the fleet now.
     fn is_due(&self, generation: i64, now: BootTime) -> bool {
-        self.taken.as_ref().is_none_or(|(taken, _)| *taken != generation)
-            || self.again.is_some_and(|at| at <= now)
+        self.applied.as_ref().is_none_or(|(taken, _)| *taken != generation)
+            || self.retry_at.is_some_and(|at| at <= now)
     }
 }
 
@@ -88,12 +88,12 @@ impl Served {
 /// ([`claim`](super::claim)) and outlasts the Lease.
 const LEASE: &str = "codeco-hub";
 /// Duration of the Lease in seconds, as for Kubernetes' own controllers.
-const LEASE_LASTS: i32 = 15;
+const LEASE_SECONDS: i32 = 15;
 
 type Key = (String, String);
 
 /// Returns the members that are alive.
-type Heard = dyn Fn() -> BTreeSet<MemberId> + Send + Sync;
+type AliveMembersFn = dyn Fn() -> BTreeSet<MemberId> + Send + Sync;
 
 /// The dependencies of the controller.
 #[derive(Clone)]
@@ -102,14 +102,14 @@ pub(crate) struct Server {
     pub(crate) fleet: Arc<dyn Fleet>,
     /// This hub.
     pub(crate) own: MemberId,
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) alive_members: Arc<AliveMembersFn>,
 }
 
 struct Controller {
     server: Server,
-    held: Held,
-    teller: Teller,
-    served: BTreeMap<Key, Served>,
+    held: LeaseExpiry,
+    recorder: AppEventRecorder,
+    served: BTreeMap<Key, TrackedObject>,
     /// Keys received during a relist. Objects that are not among them at its end have been deleted.
     listed: Option<Vec<Key>>,
 }
@@ -121,16 +121,16 @@ impl Server {
         let (hold, held) = watch::channel(None);
         let wants = Candidacy {
             name: LEASE.to_owned(),
-            own: self.own.to_string(),
+            holder: self.own.to_string(),
             term: None,
-            lasts: LEASE_LASTS,
-            without: "new applications of Kubernetes wait",
+            duration_seconds: LEASE_SECONDS,
+            impact: "new applications of Kubernetes wait",
         };
         let lease = lease::keep(self.client.clone(), wants, hold, stopped.clone());
-        tokio::join!(lease, self.keep_looking(held, stopped));
+        tokio::join!(lease, self.run_with_restarts(held, stopped));
     }
 
-    async fn keep_looking(self, held: Held, stopped: watch::Receiver<bool>) {
+    async fn run_with_restarts(self, held: LeaseExpiry, stopped: watch::Receiver<bool>) {
         loop {
             let mut until = stopped.clone();
             let served = tokio::spawn(serve(self.clone(), held.clone(), async move {
@@ -147,15 +147,15 @@ impl Server {
     }
 }
 
-async fn serve(server: Server, held: Held, stopped: impl Future<Output = ()>) {
+async fn serve(server: Server, held: LeaseExpiry, stopped: impl Future<Output = ()>) {
     let api: Api<DynamicObject> = Api::all_with(server.client.clone(), &resource());
-    let events = watcher(api, watcher::Config::default()).backoff(WatchAgain::within(AWAY_MAX));
+    let events = watcher(api, watcher::Config::default()).backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
     let mut events = std::pin::pin!(events);
     let mut stopped = std::pin::pin!(stopped);
-    let teller = Teller::new(server.client.clone());
-    let mut controller = Controller { server, held, teller, served: BTreeMap::new(), listed: None };
-    let mut looks = tokio::time::interval(LOOK);
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let recorder = AppEventRecorder::new(server.client.clone());
+    let mut controller = Controller { server, held, recorder, served: BTreeMap::new(), listed: None };
+    let mut ticks = tokio::time::interval(RECONCILE_INTERVAL);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut away = false;
     loop {
         tokio::select! {
@@ -163,7 +163,7 @@ async fn serve(server: Server, held: Held, stopped: impl Future<Output = ()>) {
             event = events.next() => match event {
                 Some(Ok(event)) => {
                     away = false;
-                    controller.hear(event);
+                    controller.on_watch_event(event);
                 }
                 Some(Err(error)) => {
                     if !std::mem::replace(&mut away, true) {
@@ -172,7 +172,7 @@ async fn serve(server: Server, held: Held, stopped: impl Future<Output = ()>) {
                 }
                 None => return,
             },
-            _ = looks.tick() => controller.look().await,
+            _ = ticks.tick() => controller.reconcile().await,
         }
     }
 }
@@ -182,43 +182,49 @@ fn key(object: &DynamicObject) -> Key {
 }
 
 impl Controller {
-    fn hear(&mut self, event: Event<DynamicObject>) {
+    fn on_watch_event(&mut self, event: Event<DynamicObject>) {
         match event {
             Event::Init => self.listed = Some(Vec::new()),
             Event::InitApply(object) => {
                 self.listed.get_or_insert_default().push(key(&object));
-                self.take(object);
+                self.upsert(object);
             }
             Event::InitDone => {
                 let listed = self.listed.take().unwrap_or_default();
                 self.served.retain(|key, _| listed.contains(key));
             }
-            Event::Apply(object) => self.take(object),
+            Event::Apply(object) => self.upsert(object),
             Event::Delete(object) => {
                 self.served.remove(&key(&object));
             }
         }
     }
 
-    fn take(&mut self, object: DynamicObject) {
+    fn upsert(&mut self, object: DynamicObject) {
         let key = key(&object);
         if self.served.len() >= OBJECTS_MAX && !self.served.contains_key(&key) {
             tracing::warn!(namespace = key.0, name = key.1, "not served: there are {OBJECTS_MAX} others");
             return;
         }
-        let is_own = claimed(&object) == Some(self.server.own.to_string().as_str());
+        let is_own = claimed_by(&object) == Some(self.server.own.to_string().as_str());
         let known = self.served.remove(&key).filter(|known| is_own && known.object.uid() == object.uid());
         // A status that another hub has written counts as already written.
         let status =
             || object.data.get("status").and_then(|status| serde_json::from_value(status.clone()).ok());
         let served = match known {
-            Some(known) => Served { object, ..known },
-            None => Served { told: status(), object, taken: None, again: None, told_at: BootTime(0) },
+            Some(known) => TrackedObject { object, ..known },
+            None => TrackedObject {
+                written_status: status(),
+                object,
+                applied: None,
+                retry_at: None,
+                written_at: BootTime(0),
+            },
         };
         self.served.insert(key, served);
     }
 
-    async fn look(&mut self) {
+    async fn reconcile(&mut self) {
         if self.served.is_empty() {
             return;
         }
@@ -232,33 +238,38 @@ impl Controller {
         // nothing.
         let is_whole = apps.warnings.is_empty();
         let (apps, replicas) = (apps.items, replicas.items);
-        let (own, heard) = (self.server.own, (self.server.heard)());
+        let (own, alive) = (self.server.own, (self.server.alive_members)());
         for ((namespace, name), served) in &mut self.served {
             // Check the Lease for each object, because reconciling one may take a while.
             let leads = self.held.borrow().is_some_and(|until| boot_now() < until);
-            let standing = Standing { own, leads, heard: &heard };
+            let context = ClaimContext { own, holds_lease: leads, alive: &alive };
             let app =
                 apps.iter().find(|app| app.namespace.as_str() == namespace && app.name.as_str() == name);
             let is_held = served.object.finalizers().iter().any(|name| name == FINALIZER);
             let is_deleted = served.object.metadata.deletion_timestamp.is_some();
-            let is_taken = matches!(served.taken, Some((_, Ok(()))));
-            let part = standing.part(&served.object, app);
-            let is_unsure = part == Part::Serve
+            let is_taken = matches!(served.applied, Some((_, Ok(()))));
+            let part = context.action(&served.object, app);
+            let is_unsure = part == ClaimAction::Serve
                 && app.is_none()
                 && !is_whole
                 && (is_deleted || is_taken)
                 && may_have(fleet.as_ref(), namespace, name).await;
             let step = async {
                 match part {
-                    Part::Leave => Ok(()),
+                    ClaimAction::Ignore => Ok(()),
                     // Only other finalizers hold the object, and it was never applied to the fleet.
                     _ if is_deleted && !is_held => Ok(()),
                     // Add the finalizer before applying, or a deletion in between would leave the replicas
                     // running.
-                    Part::Claim => hold(&self.server.client, &served.object, own).await,
-                    Part::Serve if is_unsure => Ok(()),
-                    Part::Serve => serve_one(&self.server, &self.teller, served, app, &replicas).await,
-                    Part::Tell => tell_one(&self.server, &self.teller, served, app, &replicas).await,
+                    ClaimAction::Claim => claim_object(&self.server.client, &served.object, own).await,
+                    ClaimAction::Serve if is_unsure => Ok(()),
+                    ClaimAction::Serve => {
+                        serve_one(&self.server, &self.recorder, served, app, &replicas).await
+                    }
+                    ClaimAction::WriteStatus => {
+                        write_status_for_absent_hub(&self.server, &self.recorder, served, app, &replicas)
+                            .await
+                    }
                 }
             };
             if let Err(error) = step.await {
@@ -279,81 +290,81 @@ async fn may_have(fleet: &dyn Fleet, namespace: &str, name: &str) -> bool {
 /// Performs the next reconciliation step for an object of this hub.
 async fn serve_one(
     server: &Server,
-    teller: &Teller,
-    served: &mut Served,
+    recorder: &AppEventRecorder,
+    served: &mut TrackedObject,
     app: Option<&AppView>,
     replicas: &[ReplicaView],
 ) -> Result<(), String> {
     let (object, fleet) = (&served.object, server.fleet.as_ref());
     if object.metadata.deletion_timestamp.is_some() {
         return match app {
-            None => let_go(&server.client, object).await,
+            None => remove_finalizer(&server.client, object).await,
             Some(app) if app.phase != AppPhase::Deleting => delete(fleet, &app.namespace, &app.name).await,
             Some(_) => Ok(()),
         };
     }
     if !object.finalizers().iter().any(|name| name == FINALIZER) {
-        return hold(&server.client, object, server.own).await;
+        return claim_object(&server.client, object, server.own).await;
     }
     let generation = object.metadata.generation.unwrap_or_default();
     if served.is_due(generation, boot_now()) {
-        let again = served.again.take();
+        let again = served.retry_at.take();
         let taken = match manifest(object) {
             Ok(app) => match fleet.apply(vec![app]).await {
                 Ok(_) => Ok(()),
                 Err(error) if (400..500).contains(&error.status) => {
-                    served.again = (error.status == CONFLICT).then(|| boot_now() + AGAIN);
+                    served.retry_at = (error.status == CONFLICT).then(|| boot_now() + CONFLICT_RETRY);
                     Err(error.body.message)
                 }
                 Err(error) => {
-                    served.again = again;
+                    served.retry_at = again;
                     return Err(error.body.message);
                 }
             },
             Err(error) => Err(error),
         };
-        served.taken = Some((generation, taken));
+        served.applied = Some((generation, taken));
         // The status is written at the next reconciliation.
         return Ok(());
     }
     let now = rfc3339(wall_now());
     let own = replicas_of(app, replicas);
-    let status = match (&served.taken, app) {
+    let status = match (&served.applied, app) {
         (Some((_, Err(message))), _) => AppStatus::refused(generation, message, &now),
         (_, Some(app)) => AppStatus::of(generation, app, &own, &now),
         // The application was deleted by other means, but the object still exists, so apply it again.
         (_, None) => {
-            served.taken = None;
+            served.applied = None;
             return Ok(());
         }
     };
-    write(server, teller, served, status, &own).await
+    write(server, recorder, served, status, &own).await
 }
 
 /// Writes the status of an object whose hub is unreachable. Changes to its spec wait, because only that hub
 /// can apply them.
-async fn tell_one(
+async fn write_status_for_absent_hub(
     server: &Server,
-    teller: &Teller,
-    served: &mut Served,
+    recorder: &AppEventRecorder,
+    served: &mut TrackedObject,
     app: Option<&AppView>,
     replicas: &[ReplicaView],
 ) -> Result<(), String> {
     let generation = served.object.metadata.generation.unwrap_or_default();
     let now = rfc3339(wall_now());
     let own = replicas_of(app, replicas);
-    let status = match (app, &served.told) {
+    let status = match (app, &served.written_status) {
         (Some(app), Some(told)) if told.observed_generation == generation => {
             AppStatus::of(generation, app, &own, &now)
         }
         (_, told) => {
-            let hub = claimed(&served.object).unwrap_or_default();
+            let hub = claimed_by(&served.object).unwrap_or_default();
             let message =
                 format!("hub {hub} serves this and is not heard: what runs goes on, changes wait for it");
             AppStatus::waiting(told.as_ref(), generation, &message, &now)
         }
     };
-    write(server, teller, served, status, &own).await
+    write(server, recorder, served, status, &own).await
 }
 
 fn replicas_of(app: Option<&AppView>, replicas: &[ReplicaView]) -> Vec<ReplicaView> {
@@ -366,20 +377,24 @@ fn replicas_of(app: Option<&AppView>, replicas: &[ReplicaView]) -> Vec<ReplicaVi
 /// Writes the status if it has changed, and records events for the changes.
 async fn write(
     server: &Server,
-    teller: &Teller,
-    served: &mut Served,
+    recorder: &AppEventRecorder,
+    served: &mut TrackedObject,
     status: AppStatus,
     replicas: &[ReplicaView],
 ) -> Result<(), String> {
-    let status = status.since(served.told.as_ref());
+    let status = status.with_transition_times(served.written_status.as_ref());
     let now = boot_now();
-    let lately = now < served.told_at + FIGURES;
-    if served.told.as_ref().is_some_and(|told| *told == status || (lately && told.gist() == status.gist())) {
+    let lately = now < served.written_at + NUMBERS_ONLY_INTERVAL;
+    if served
+        .written_status
+        .as_ref()
+        .is_some_and(|told| *told == status || (lately && told.without_numbers() == status.without_numbers()))
+    {
         return Ok(());
     }
-    tell(&server.client, &served.object, &status).await?;
-    teller.tell(&served.object, news(served.told.as_ref(), &status, replicas));
-    (served.told, served.told_at) = (Some(status), now);
+    write_status(&server.client, &served.object, &status).await?;
+    recorder.record(&served.object, events_since(served.written_status.as_ref(), &status, replicas));
+    (served.written_status, served.written_at) = (Some(status), now);
     Ok(())
 }
 
@@ -397,16 +412,16 @@ mod tests {
 
     #[test]
     fn object_refused_for_how_things_stand_is_given_to_the_fleet_again_and_one_that_is_wrong_is_not() {
-        let refused = |again| Served {
+        let refused = |again| TrackedObject {
             object: DynamicObject::new("web", &resource()),
-            taken: Some((1, Err("no".to_owned()))),
-            again,
-            told: None,
-            told_at: BootTime(0),
+            applied: Some((1, Err("no".to_owned()))),
+            retry_at: again,
+            written_status: None,
+            written_at: BootTime(0),
         };
-        let now = BootTime(AGAIN.0);
+        let now = BootTime(CONFLICT_RETRY.0);
         assert!(!refused(None).is_due(1, now) && refused(None).is_due(2, now));
-        assert!(!refused(Some(now + AGAIN)).is_due(1, now));
+        assert!(!refused(Some(now + CONFLICT_RETRY)).is_due(1, now));
         assert!(refused(Some(now)).is_due(1, now));
     }
 }

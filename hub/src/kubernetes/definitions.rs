@@ -136,7 +136,7 @@ fn structural<T: JsonSchema>() -> Value {
     };
     let settings = SchemaSettings::openapi3().with(inline).with_transform(StructuralSchemaRewriter);
     let mut schema = settings.into_generator().into_root_schema_for::<T>().to_value();
-    plain(&mut schema);
+    simplify(&mut schema);
     if let Some(schema) = schema.as_object_mut() {
         schema.remove("title");
     }
@@ -144,9 +144,9 @@ fn structural<T: JsonSchema>() -> Value {
 }
 
 /// Removes rustdoc links and the schema features that the API server does not support.
-fn plain(schema: &mut Value) {
+fn simplify(schema: &mut Value) {
     let Some(fields) = schema.as_object_mut() else {
-        schema.as_array_mut().into_iter().flatten().for_each(plain);
+        schema.as_array_mut().into_iter().flatten().for_each(simplify);
         return;
     };
     // `anyOf: [X, null]` is X, which may be null.
@@ -174,13 +174,13 @@ fn plain(schema: &mut Value) {
         fields.remove("format");
     }
     if let Some(Value::String(about)) = fields.get_mut("description") {
-        *about = words_of(about);
+        *about = strip_doc_links(about);
     }
-    fields.values_mut().for_each(plain);
+    fields.values_mut().for_each(simplify);
 }
 
 /// Returns a description without its rustdoc links.
-fn words_of(about: &str) -> String {
+fn strip_doc_links(about: &str) -> String {
     let mut text = about.replace('\n', " ").replace("[`", "`").replace("`]", "`");
     while let Some(at) = text.find("`(") {
         let end = text[at..].find(')').map_or(text.len(), |end| at + end + 1);
@@ -261,6 +261,9 @@ mod tests {
     #[test]
     fn description_keeps_its_words_and_loses_its_links() {
         let about = "Unset depends on the volumes, see\n[`PodSpec::has_state`](super::PodSpec::has_state), or [`Other`].";
-        assert_eq!(words_of(about), "Unset depends on the volumes, see `PodSpec::has_state`, or `Other`.");
+        assert_eq!(
+            strip_doc_links(about),
+            "Unset depends on the volumes, see `PodSpec::has_state`, or `Other`."
+        );
     }
 }

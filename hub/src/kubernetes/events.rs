@@ -28,14 +28,18 @@ const NOTE_LEN: usize = 1_024;
 
 /// An event to be recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct AppEvent {
     is_warning: bool,
     reason: &'static str,
     note: String,
 }
 
 /// Returns the events for the changes since `before`.
-pub(super) fn news(before: Option<&AppStatus>, now: &AppStatus, replicas: &[ReplicaView]) -> Vec<Said> {
+pub(super) fn events_since(
+    before: Option<&AppStatus>,
+    now: &AppStatus,
+    replicas: &[ReplicaView],
+) -> Vec<AppEvent> {
     let key = |placed: &Placed| (placed.service_name.clone(), placed.index, placed.node_name.clone());
     let known: BTreeSet<_> = before.iter().flat_map(|before| &before.placements).map(key).collect();
     let fresh: Vec<&Placed> = now
@@ -43,8 +47,8 @@ pub(super) fn news(before: Option<&AppStatus>, now: &AppStatus, replicas: &[Repl
         .iter()
         .filter(|placed| placed.node_name.is_some() && !known.contains(&key(placed)))
         .collect();
-    let scheduled = |note| Said { is_warning: false, reason: "Scheduled", note };
-    let mut all: Vec<Said> = fresh
+    let scheduled = |note| AppEvent { is_warning: false, reason: "Scheduled", note };
+    let mut all: Vec<AppEvent> = fresh
         .iter()
         .take(NAMED_MAX)
         .map(|placed| {
@@ -61,20 +65,20 @@ pub(super) fn news(before: Option<&AppStatus>, now: &AppStatus, replicas: &[Repl
             && !replica.message.is_empty()
             && replica.message != ASKING_FOR_BIDS
     };
-    if before.is_none_or(|before| before.gist().error_msg != now.gist().error_msg)
+    if before.is_none_or(|before| before.without_numbers().error_msg != now.without_numbers().error_msg)
         && let Some(first) = replicas.iter().find(waits)
     {
         let note = format!("{}-{}: {}", first.service, first.index, first.message);
-        all.push(Said { is_warning: true, reason: "FailedScheduling", note });
+        all.push(AppEvent { is_warning: true, reason: "FailedScheduling", note });
     }
     all
 }
 
 /// Writes events from a background task, so that they never delay reconciliation.
 #[derive(Debug, Clone)]
-pub(super) struct Teller(mpsc::Sender<(String, Event)>);
+pub(super) struct AppEventRecorder(mpsc::Sender<(String, Event)>);
 
-impl Teller {
+impl AppEventRecorder {
     pub(super) fn new(client: Client) -> Self {
         let (queue, mut events) = mpsc::channel::<(String, Event)>(QUEUE_LEN);
         tokio::spawn(async move {
@@ -89,7 +93,7 @@ impl Teller {
     }
 
     /// Queues the events in `all` for an object.
-    pub(super) fn tell(&self, object: &DynamicObject, all: Vec<Said>) {
+    pub(super) fn record(&self, object: &DynamicObject, all: Vec<AppEvent>) {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
         let kind = resource();
         let regarding = ObjectReference {
@@ -101,15 +105,15 @@ impl Teller {
             resource_version: object.resource_version(),
             ..ObjectReference::default()
         };
-        for (number, said) in all.into_iter().enumerate() {
+        for (number, app_event) in all.into_iter().enumerate() {
             let now = Timestamp::now();
             let mut event = Event {
                 event_time: Some(MicroTime(now)),
                 regarding: Some(regarding.clone()),
-                reason: Some(said.reason.to_owned()),
+                reason: Some(app_event.reason.to_owned()),
                 action: Some("Scheduling".to_owned()),
-                type_: Some(if said.is_warning { "Warning" } else { "Normal" }.to_owned()),
-                note: Some(said.note.chars().take(NOTE_LEN / 4).collect()),
+                type_: Some(if app_event.is_warning { "Warning" } else { "Normal" }.to_owned()),
+                note: Some(app_event.note.chars().take(NOTE_LEN / 4).collect()),
                 reporting_controller: Some(REPORTER.to_owned()),
                 reporting_instance: Some(REPORTER.to_owned()),
                 ..Event::default()
@@ -125,7 +129,7 @@ impl Teller {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubernetes::Standing;
+    use crate::kubernetes::AppHealth;
 
     fn status(nodes: &[&str], message: &str) -> AppStatus {
         let placed = nodes.iter().zip(0..).map(|(node, index)| Placed {
@@ -137,7 +141,7 @@ mod tests {
             decision: None,
         });
         AppStatus {
-            status: Standing::Warning,
+            status: AppHealth::Warning,
             error_msg: message.into(),
             observed_generation: 1,
             ready: String::new(),
@@ -151,17 +155,22 @@ mod tests {
     #[test]
     fn status_with_other_figures_in_its_words_says_the_same_and_one_with_other_words_does_not() {
         let silent = |span: &str| {
-            status(&["n1"], &format!("0/1 replicas are ready; front-0: not heard for {span}")).gist()
+            status(&["n1"], &format!("0/1 replicas are ready; front-0: not heard for {span}"))
+                .without_numbers()
         };
         assert_eq!(silent("9 s"), silent("10 s"));
         assert_ne!(silent("9 s"), silent("ever"));
-        assert_ne!(status(&["n1"], "").gist(), status(&["n2"], "").gist(), "names are no figures");
+        assert_ne!(
+            status(&["n1"], "").without_numbers(),
+            status(&["n2"], "").without_numbers(),
+            "names are no figures"
+        );
     }
 
     #[test]
     fn each_replica_is_told_of_once_and_again_when_it_has_moved() {
         let notes = |before: Option<&AppStatus>, now: &AppStatus| {
-            news(before, now, &[]).into_iter().map(|said| said.note).collect::<Vec<_>>()
+            events_since(before, now, &[]).into_iter().map(|said| said.note).collect::<Vec<_>>()
         };
         let one = status(&["n1"], "");
         assert_eq!(notes(None, &one), ["Successfully assigned front-0 to edge-1/n1"]);

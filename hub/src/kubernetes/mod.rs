@@ -15,4 +15,4 @@ mod objects;
 mod status;
 
 pub(crate) use controller::{KubernetesError, Server, connect};
-pub use status::{AppStatus, Placed, Standing};
+pub use status::{AppHealth, AppStatus, Placed};

@@ -9,7 +9,7 @@ use kube::core::GroupVersionKind;
 use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::claim::{ANNOTATION, mark};
+use super::claim::{ANNOTATION, claim_value};
 use super::definitions::{PLURAL, group_and_version};
 use super::status::AppStatus;
 
@@ -17,7 +17,7 @@ use super::status::AppStatus;
 /// finalizer with `kubectl patch`.
 pub(super) const FINALIZER: &str = "codeco.he-codeco.eu/replicas";
 /// Timeout of a patch.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The resource.
 pub(super) fn resource() -> ApiResource {
@@ -47,24 +47,28 @@ async fn patch(client: &Client, object: &DynamicObject, change: &Value, status: 
             api.patch(&name, &parameters, &change).await
         }
     };
-    match tokio::time::timeout(ANSWER_MAX, asked).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
         Ok(Ok(_)) => Ok(()),
         // The object was deleted meanwhile.
         Ok(Err(kube::Error::Api(answer))) if answer.code == 404 => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {} s", ANSWER_MAX.as_secs())),
+        Err(_) => Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
     }
 }
 
 /// Annotates an object as served by hub `own` and adds the finalizer. Fails if the object has changed since
 /// it was read, in particular by another hub's claim.
-pub(super) async fn hold(client: &Client, object: &DynamicObject, own: MemberId) -> Result<(), String> {
+pub(super) async fn claim_object(
+    client: &Client,
+    object: &DynamicObject,
+    own: MemberId,
+) -> Result<(), String> {
     let mut all: Vec<&str> = object.finalizers().iter().map(String::as_str).collect();
     if !all.contains(&FINALIZER) {
         all.push(FINALIZER);
     }
     let change = json!({ "metadata": {
-        "annotations": { ANNOTATION: mark(own, object) },
+        "annotations": { ANNOTATION: claim_value(own, object) },
         "finalizers": all,
         "resourceVersion": object.resource_version(),
     } });
@@ -73,7 +77,7 @@ pub(super) async fn hold(client: &Client, object: &DynamicObject, own: MemberId)
 
 /// Removes this controller's finalizer and keeps the others. Fails if the object has changed since it was
 /// read.
-pub(super) async fn let_go(client: &Client, object: &DynamicObject) -> Result<(), String> {
+pub(super) async fn remove_finalizer(client: &Client, object: &DynamicObject) -> Result<(), String> {
     let others: Vec<&String> = object.finalizers().iter().filter(|name| *name != FINALIZER).collect();
     let change =
         json!({ "metadata": { "finalizers": others, "resourceVersion": object.resource_version() } });
@@ -81,7 +85,11 @@ pub(super) async fn let_go(client: &Client, object: &DynamicObject) -> Result<()
 }
 
 /// Writes the status of an object.
-pub(super) async fn tell(client: &Client, object: &DynamicObject, status: &AppStatus) -> Result<(), String> {
+pub(super) async fn write_status(
+    client: &Client,
+    object: &DynamicObject,
+    status: &AppStatus,
+) -> Result<(), String> {
     let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
     // A merge patch removes a field only if it is null; an omitted field would keep its old value.
     for field in ["errorMsg", "energy"] {

@@ -10,7 +10,7 @@ const PLACEMENTS_MAX: usize = 256;
 
 /// Overall state of an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum Standing {
+pub enum AppHealth {
     /// All replicas are ready.
     OK,
     /// Some replicas are not ready, or a change is in progress.
@@ -24,7 +24,7 @@ pub enum Standing {
 #[serde(rename_all = "camelCase")]
 pub struct AppStatus {
     /// Overall state of the application.
-    pub status: Standing,
+    pub status: AppHealth,
     /// Description of the problem and its remedy.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error_msg: String,
@@ -93,12 +93,12 @@ impl AppStatus {
                 index: replica.index,
                 cluster_name: replica.cluster.as_ref()?.to_string(),
                 node_name: replica.node.as_ref().map(ToString::to_string),
-                phase: word(&replica.phase),
+                phase: phase_name(&replica.phase),
                 decision: replica.decision.map(|decision| decision.to_string()),
             })
         });
         Self {
-            status: if is_ready { Standing::OK } else { Standing::Warning },
+            status: if is_ready { AppHealth::OK } else { AppHealth::Warning },
             error_msg: if is_ready { String::new() } else { message.clone() },
             observed_generation: generation,
             ready,
@@ -115,7 +115,7 @@ impl AppStatus {
     /// Returns the status of an application whose spec was rejected.
     pub(super) fn refused(generation: i64, message: &str, now: &str) -> Self {
         Self {
-            status: Standing::Error,
+            status: AppHealth::Error,
             error_msg: message.to_owned(),
             observed_generation: generation,
             ready: String::new(),
@@ -131,7 +131,7 @@ impl AppStatus {
     pub(super) fn waiting(before: Option<&Self>, generation: i64, message: &str, now: &str) -> Self {
         let accepted = condition("Accepted", false, "HubNotHeard", message, generation, now);
         let mut status = before.cloned().unwrap_or_else(|| Self::refused(0, message, now));
-        (status.status, status.error_msg) = (Standing::Warning, message.to_owned());
+        (status.status, status.error_msg) = (AppHealth::Warning, message.to_owned());
         status.conditions.retain(|known| known.kind != accepted.kind);
         status.conditions.insert(0, accepted);
         status
@@ -139,17 +139,17 @@ impl AppStatus {
 
     /// Returns this status without the digits in its messages, for comparison: ages and amounts change all
     /// the time.
-    pub(super) fn gist(&self) -> Self {
+    pub(super) fn without_numbers(&self) -> Self {
         let mut gist = self.clone();
         let conditions = gist.conditions.iter_mut().map(|condition| &mut condition.message);
         for message in conditions.chain([&mut gist.error_msg]) {
-            message.retain(|letter| !letter.is_ascii_digit());
+            message.retain(|c| !c.is_ascii_digit());
         }
         gist
     }
 
     /// Keeps the transition time of each condition that has not changed since `before`.
-    pub(super) fn since(mut self, before: Option<&Self>) -> Self {
+    pub(super) fn with_transition_times(mut self, before: Option<&Self>) -> Self {
         for condition in &mut self.conditions {
             let known = before
                 .into_iter()
@@ -174,7 +174,7 @@ fn coarse(energy: &EnergyView) -> EnergyView {
 }
 
 /// Returns the serialized name of a phase.
-fn word(phase: &impl Serialize) -> String {
+fn phase_name(phase: &impl Serialize) -> String {
     serde_json::to_value(phase).ok().and_then(|word| Some(word.as_str()?.to_owned())).unwrap_or_default()
 }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_actors::clock::wall_now;
-use codeco_actors::evidence::Note;
+use codeco_actors::evidence::NewEvent;
 use codeco_actors::mailbox::Tracked;
-use codeco_actors::pdlc::store::{keep_model, kept_model};
+use codeco_actors::pdlc::store::{load_model, save_model};
 use codeco_actors::process::Member;
 use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_protocol::api::EventType;
@@ -18,7 +18,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use super::{Learner, LearnerConfig};
 
 /// Number of polls of the fleet per load step.
-const LOOKS_PER_STEP: u32 = 4;
+const POLLS_PER_STEP: u32 = 4;
 
 /// Messages of the learner's actor.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub enum LearnerMessage {
 struct LearnerActor {
     config: LearnerConfig,
     member: Arc<Member>,
-    kept: PathBuf,
+    model_path: PathBuf,
 }
 
 impl Actor for LearnerActor {
@@ -42,7 +42,7 @@ impl Actor for LearnerActor {
     type Arguments = ();
 
     async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<Self::State, ActorProcessingErr> {
-        let kept = kept_model(&self.kept).unwrap_or_else(|why| {
+        let kept = load_model(&self.model_path).unwrap_or_else(|why| {
             // Models are only advisory, so continue: a new one will be trained.
             tracing::warn!(%why, "the model kept on disk is not used");
             None
@@ -63,10 +63,10 @@ impl Actor for LearnerActor {
             panic!("a fault was injected");
         }
         let mut learner = state.take().ok_or("the last slice failed")?;
-        let (told, seen) = self.look();
-        learner.dataset().retain_nodes(|node| told.iter().any(|(known, _)| *known == node));
-        for (node, fact) in &told {
-            learner.dataset().take(*node, fact);
+        let (summaries, seen) = self.poll_fleet();
+        learner.dataset().retain_nodes(|node| summaries.iter().any(|(known, _)| *known == node));
+        for (node, fact) in &summaries {
+            learner.dataset().add_summary(*node, fact);
         }
         // Training is CPU-bound, so run it on a blocking thread.
         let (learner, news) = tokio::task::spawn_blocking(move || {
@@ -75,7 +75,7 @@ impl Actor for LearnerActor {
         })
         .await?;
         if let Some(fact) = news {
-            self.keep_and_tell(fact).await;
+            self.publish_and_save(fact).await;
         }
         self.publish(&FactKey::Learner, learner.status());
         *state = Some(learner);
@@ -86,14 +86,14 @@ impl Actor for LearnerActor {
 impl LearnerActor {
     /// Returns the load summary that each node has published, and the highest model version known in the
     /// fleet.
-    fn look(&self) -> (Vec<(MemberId, LoadFact)>, u64) {
+    fn poll_fleet(&self) -> (Vec<(MemberId, LoadFact)>, u64) {
         self.member.commons.with_views(|views| {
             let nodes = views.iter().filter(|view| view.identity.cluster().is_some());
-            let told = nodes.filter_map(|view| Some((view.identity.id, view.load()?.clone()))).collect();
+            let summaries = nodes.filter_map(|view| Some((view.identity.id, view.load()?.clone()))).collect();
             let gates = views.iter().filter_map(|view| view.gate());
             let seen = gates.map(|gate| gate.version.max(gate.trial.unwrap_or(0)));
             let published = views.iter().filter_map(|view| view.model()).map(|model| model.version);
-            (told, seen.chain(published).max().unwrap_or(0))
+            (summaries, seen.chain(published).max().unwrap_or(0))
         })
     }
 
@@ -101,11 +101,11 @@ impl LearnerActor {
         self.member.commons.publish_fact(key, Fact::Model(Box::new(fact)));
     }
 
-    async fn keep_and_tell(&self, fact: ModelFact) {
+    async fn publish_and_save(&self, fact: ModelFact) {
         self.publish(&FactKey::Model, fact.clone());
         let best = |skip| fact.losses.iter().skip(skip).map(|(_, loss)| f64::from(*loss) / 1e6);
         let (ours, theirs) = (best(0).next().unwrap_or(0.0), best(1).fold(f64::INFINITY, f64::min));
-        self.member.events.tell(Note {
+        self.member.events.record(NewEvent {
             kind: EventType::Normal,
             reason: "ModelPublished",
             object_kind: "Model",
@@ -116,8 +116,8 @@ impl LearnerActor {
                 fact.windows, fact.nodes
             ),
         });
-        let path = self.kept.clone();
-        let kept = tokio::task::spawn_blocking(move || keep_model(&path, &fact)).await;
+        let path = self.model_path.clone();
+        let kept = tokio::task::spawn_blocking(move || save_model(&path, &fact)).await;
         if let Ok(Err(error)) = kept {
             tracing::warn!(%error, "the model is not kept on disk");
         }
@@ -132,10 +132,10 @@ pub fn learner_child(
     kept: PathBuf,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<LearnerMessage>) {
-    let period = Duration::from_millis(u64::from(config.step_ms / LOOKS_PER_STEP).clamp(20, 1_000));
+    let period = Duration::from_millis(u64::from(config.step_ms / POLLS_PER_STEP).clamp(20, 1_000));
     let member = Arc::clone(member);
     let (spec, child) = ChildSpec::tracked("learner", policy, 4, move || {
-        (LearnerActor { config: config.clone(), member: Arc::clone(&member), kept: kept.clone() }, ())
+        (LearnerActor { config: config.clone(), member: Arc::clone(&member), model_path: kept.clone() }, ())
     });
     let ticked = child.clone();
     tokio::spawn(async move {

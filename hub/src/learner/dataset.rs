@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use codeco_actors::pdlc::outlook::Outlook;
+use codeco_actors::pdlc::input::ForecastInput;
 use codeco_protocol::gossip::{HORIZON, LoadFact, WINDOW};
 use codeco_protocol::ids::MemberId;
 
@@ -15,7 +15,7 @@ const NODES_MAX: usize = 4_096;
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Example {
     /// The load history that the forecast starts from.
-    pub past: Outlook,
+    pub past: ForecastInput,
     /// The load that actually followed.
     pub actual: [f32; HORIZON],
 }
@@ -23,7 +23,7 @@ pub struct Example {
 #[derive(Debug, Default)]
 struct Node {
     newest: u64,
-    pasts: VecDeque<(u64, [Outlook; 2])>,
+    pasts: VecDeque<(u64, [ForecastInput; 2])>,
 }
 
 /// A bounded set of training examples, built from the load summaries of nodes.
@@ -43,12 +43,16 @@ impl Dataset {
     }
 
     /// Adds a summary. It is ignored if it is out of range, has another step length, or is not new.
-    pub fn take(&mut self, node: MemberId, fact: &LoadFact) {
+    pub fn add_summary(&mut self, node: MemberId, fact: &LoadFact) {
         let full = self.nodes.len() >= NODES_MAX && !self.nodes.contains_key(&node);
         if full || fact.check().is_err() || fact.step_ms != self.step_ms {
             return;
         }
-        let (Some(cpu), Some(memory)) = (Outlook::of(&fact.cpu), Outlook::of(&fact.memory)) else { return };
+        let (Some(cpu), Some(memory)) =
+            (ForecastInput::from_series(&fact.cpu), ForecastInput::from_series(&fact.memory))
+        else {
+            return;
+        };
         let known = self.nodes.entry(node).or_default();
         if fact.newest <= known.newest {
             return;
@@ -61,7 +65,7 @@ impl Dataset {
             }
             known.pasts.pop_front();
             for (past, now) in pasts.into_iter().zip(&now) {
-                if let Some(actual) = came(now, made, fact.newest) {
+                if let Some(actual) = actual_after(now, made, fact.newest) {
                     self.examples.push_back(Example { past, actual });
                     self.seen += 1;
                 }
@@ -95,7 +99,7 @@ impl Dataset {
 
     /// Returns the total number of examples ever added.
     #[must_use]
-    pub fn seen(&self) -> u64 {
+    pub fn total_added(&self) -> u64 {
         self.seen
     }
 
@@ -116,7 +120,7 @@ impl Dataset {
 }
 
 /// Returns the load in the steps after `made`, taken from a window that ends at step `newest`.
-fn came(now: &Outlook, made: u64, newest: u64) -> Option<[f32; HORIZON]> {
+fn actual_after(now: &ForecastInput, made: u64, newest: u64) -> Option<[f32; HORIZON]> {
     let back = usize::try_from(newest.checked_sub(made + 1)?).ok()?;
     let first = (WINDOW - 1).checked_sub(back)?;
     now.window.get(first..first + HORIZON)?.try_into().ok()

@@ -1,7 +1,7 @@
 //! The PDLC learner: trains a load forecaster from the summaries of nodes, and publishes it.
 //!
-//! [`Dataset`] turns summaries into examples, [`Training`] is a hand-written loop over tensors of burn, [`Learner`] owns
-//! both and does a slice of work at a time, [`learner_child`] is its actor.
+//! [`Dataset`] turns summaries into examples, [`Training`] is a hand-written loop over tensors of burn,
+//! [`Learner`] owns both and does a slice of work at a time, [`learner_child`] is its actor.
 
 mod actor;
 mod dataset;
@@ -10,8 +10,8 @@ mod training;
 use std::sync::Arc;
 
 use codeco_actors::pdlc::baseline::{BASELINES, baselines};
+use codeco_actors::pdlc::evaluator::losses;
 use codeco_actors::pdlc::forecaster::Forecaster;
-use codeco_actors::pdlc::judge::losses;
 use codeco_actors::pdlc::loss::loss;
 use codeco_protocol::gossip::ModelFact;
 use codeco_protocol::units::WallTime;
@@ -41,7 +41,7 @@ pub struct LearnerConfig {
 pub struct Learner {
     config: LearnerConfig,
     dataset: Dataset,
-    under_way: Option<UnderWay>,
+    current_run: Option<TrainingRun>,
     published: Option<ModelFact>,
     /// Total number of examples ever added when the last training began.
     trained_at: u64,
@@ -50,7 +50,7 @@ pub struct Learner {
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct TrainingRun {
     training: Training,
     validation: Arc<[Example]>,
     windows: usize,
@@ -64,7 +64,7 @@ impl Learner {
     pub fn new(config: LearnerConfig, published: Option<ModelFact>) -> Self {
         let dataset = Dataset::new(config.step_ms);
         let doing = String::from("waits for the first summaries");
-        Self { config, dataset, under_way: None, published, trained_at: 0, runs: 0, doing }
+        Self { config, dataset, current_run: None, published, trained_at: 0, runs: 0, doing }
     }
 
     /// Returns the examples collected from the nodes.
@@ -74,14 +74,14 @@ impl Learner {
 
     /// Does a slice of work. Returns a model that is worth publishing under a version above `versions_seen`.
     pub fn work(&mut self, now: WallTime, versions_seen: u64) -> Option<ModelFact> {
-        if self.under_way.is_none() {
+        if self.current_run.is_none() {
             self.begin();
         }
-        let UnderWay { training, .. } = self.under_way.as_mut()?;
+        let TrainingRun { training, .. } = self.current_run.as_mut()?;
         if !training.run(SLICE) {
             return None;
         }
-        let done = self.under_way.take()?;
+        let done = self.current_run.take()?;
         let version = self.published.as_ref().map_or(0, |fact| fact.version).max(versions_seen) + 1;
         let fact = self.conclude(now, version, done)?;
         self.published = Some(fact.clone());
@@ -89,11 +89,11 @@ impl Learner {
     }
 
     fn begin(&mut self) {
-        let (have, seen) = (self.dataset.len(), self.dataset.seen());
+        let (have, seen) = (self.dataset.len(), self.dataset.total_added());
         if have < EXAMPLES_MIN {
             // Round the count, so that the status is not gossiped again for every example.
-            let told = have / 50 * 50;
-            self.doing = format!("collects: more than {told} of {EXAMPLES_MIN} examples");
+            let rounded = have / 50 * 50;
+            self.doing = format!("collects: more than {rounded} of {EXAMPLES_MIN} examples");
             return;
         }
         let news = seen - self.trained_at;
@@ -109,22 +109,22 @@ impl Learner {
         let validation: Arc<[Example]> = validation.into();
         let training = Training::new(config, &train, Arc::clone(&validation));
         let (windows, nodes) = (train.len(), self.dataset.nodes());
-        self.under_way = Some(UnderWay { training, validation, windows, nodes });
+        self.current_run = Some(TrainingRun { training, validation, windows, nodes });
     }
 
     /// Finishes a training run. Returns its model only if that beats the published one on the same examples.
-    fn conclude(&mut self, now: WallTime, version: u64, done: UnderWay) -> Option<ModelFact> {
-        let UnderWay { training, validation, windows, nodes } = done;
+    fn conclude(&mut self, now: WallTime, version: u64, done: TrainingRun) -> Option<ModelFact> {
+        let TrainingRun { training, validation, windows, nodes } = done;
         let Some(model) = training.finish() else {
             self.doing = "the last training ended in no sound weights; waits for more examples".into();
             return None;
         };
-        let (ours, theirs) = judged(&model, &validation);
+        let (ours, theirs) = mean_losses(&model, &validation);
         let before = self.published.as_ref().and_then(|fact| Forecaster::decode(fact).ok());
         if let Some(before) =
             before.filter(|_| self.published.as_ref().is_some_and(|f| f.step_ms == self.config.step_ms))
         {
-            let (old, _) = judged(&before, &validation);
+            let (old, _) = mean_losses(&before, &validation);
             if old <= ours {
                 self.doing = "the last training gave nothing better; waits for more examples".into();
                 return None;
@@ -141,7 +141,7 @@ impl Learner {
             nodes: u32::try_from(nodes).unwrap_or(u32::MAX),
             step_ms: self.config.step_ms,
             losses: losses(ours, &theirs),
-            doing: String::new(),
+            activity: String::new(),
         })
     }
 
@@ -157,10 +157,10 @@ impl Learner {
             nodes: 0,
             step_ms: self.config.step_ms,
             losses: Vec::new(),
-            doing: String::new(),
+            activity: String::new(),
         };
         let last = self.published.clone().unwrap_or(empty);
-        ModelFact { artefact: Vec::new(), checksum: 0, doing: self.doing.clone(), ..last }
+        ModelFact { artefact: Vec::new(), checksum: 0, activity: self.doing.clone(), ..last }
     }
 
     /// Returns the most recently published model.
@@ -172,7 +172,7 @@ impl Learner {
 
 /// Returns the mean loss of a model, and of each baseline that is defined for all `examples`.
 #[must_use]
-pub fn judged(model: &Forecaster, examples: &[Example]) -> (f64, [Option<f64>; BASELINES.len()]) {
+pub fn mean_losses(model: &Forecaster, examples: &[Example]) -> (f64, [Option<f64>; BASELINES.len()]) {
     #[allow(clippy::cast_precision_loss)]
     let count = examples.len().max(1) as f64;
     let ours: f64 = examples

@@ -1,3 +1,5 @@
+//! Tests of the hub's learner.
+
 use codeco_protocol::gossip::{HORIZON, LoadFact, LoadSeries, WINDOW};
 use codeco_protocol::ids::MemberId;
 
@@ -26,10 +28,10 @@ fn learner(seed: u64) -> Learner {
 }
 
 /// Feeds steps until something is published.
-fn taught(learner: &mut Learner, from: u64, seen: u64) -> ModelFact {
+fn train_until_published(learner: &mut Learner, from: u64, seen: u64) -> ModelFact {
     for newest in from..from + 400 {
         for node in 0..3 {
-            learner.dataset().take(MemberId(node.into()), &fact(node, newest));
+            learner.dataset().add_summary(MemberId(node.into()), &fact(node, newest));
         }
         for _ in 0..40 {
             if let Some(fact) = learner.work(WallTime(newest), seen) {
@@ -37,13 +39,13 @@ fn taught(learner: &mut Learner, from: u64, seen: u64) -> ModelFact {
             }
         }
     }
-    panic!("nothing was published: {}", learner.status().doing);
+    panic!("nothing was published: {}", learner.status().activity);
 }
 
 #[test]
 fn learner_taught_a_wave_beats_every_baseline_and_the_same_seed_gives_the_same_weights() {
     let mut first = learner(7);
-    let fact = taught(&mut first, 1_000, 4);
+    let fact = train_until_published(&mut first, 1_000, 4);
     assert_eq!(fact.version, 5, "above what leads have seen");
     let loss = |name: &str| fact.losses.iter().find(|(n, _)| n == name).map(|(_, loss)| *loss);
     let ours = loss("model").unwrap();
@@ -52,28 +54,28 @@ fn learner_taught_a_wave_beats_every_baseline_and_the_same_seed_gives_the_same_w
     }
     assert_eq!(loss("seasonal"), None, "no season is known");
     assert!(Forecaster::decode(&fact).is_ok());
-    assert_eq!(taught(&mut learner(7), 1_000, 4).checksum, fact.checksum);
-    assert_ne!(taught(&mut learner(8), 1_000, 4).checksum, fact.checksum);
+    assert_eq!(train_until_published(&mut learner(7), 1_000, 4).checksum, fact.checksum);
+    assert_ne!(train_until_published(&mut learner(8), 1_000, 4).checksum, fact.checksum);
 }
 
 #[test]
 fn dataset_takes_only_what_is_news_and_sound_and_stays_bounded() {
     let mut dataset = Dataset::new(STEP_MS);
     for newest in 1_000..1_030 {
-        dataset.take(MemberId(1), &fact(1, newest));
-        dataset.take(MemberId(1), &fact(1, newest));
-        dataset.take(MemberId(2), &LoadFact { step_ms: 7, ..fact(2, newest) });
+        dataset.add_summary(MemberId(1), &fact(1, newest));
+        dataset.add_summary(MemberId(1), &fact(1, newest));
+        dataset.add_summary(MemberId(2), &LoadFact { step_ms: 7, ..fact(2, newest) });
         let mut lying = fact(3, newest);
         lying.cpu.window[0] = 1_001;
-        dataset.take(MemberId(3), &lying);
+        dataset.add_summary(MemberId(3), &lying);
     }
     assert_eq!((dataset.len(), dataset.nodes()), (2 * (30 - HORIZON), 1));
     // A gap longer than the window produces no examples.
     let before = dataset.len();
-    dataset.take(MemberId(1), &fact(1, 1_100));
+    dataset.add_summary(MemberId(1), &fact(1, 1_100));
     assert_eq!(dataset.len(), before);
     for newest in 2_000..2_000 + dataset::EXAMPLES_MAX as u64 {
-        dataset.take(MemberId(1), &fact(1, newest));
+        dataset.add_summary(MemberId(1), &fact(1, newest));
     }
     assert_eq!(dataset.len(), dataset::EXAMPLES_MAX);
 }
@@ -86,7 +88,7 @@ fn training_does_not_grow_in_memory() {
     };
     let mut dataset = Dataset::new(STEP_MS);
     for newest in 1_000..1_200 {
-        dataset.take(MemberId(1), &fact(1, newest));
+        dataset.add_summary(MemberId(1), &fact(1, newest));
     }
     let (train, validation) = dataset.split(5);
     let config = TrainingConfig { steps: 2_000, batch: 16, ..TrainingConfig::default() };

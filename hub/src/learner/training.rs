@@ -1,5 +1,5 @@
-//! The training loop: pinball loss of two quantiles, gradients by burn, steps by Adam with decoupled weight decay
-//! (Loshchilov and Hutter, «Decoupled weight decay regularization», 2019).
+//! The training loop: pinball loss of two quantiles, gradients by burn, steps by Adam with decoupled weight
+//! decay (Loshchilov and Hutter, «Decoupled weight decay regularization», 2019).
 //!
 //! Weights are stored in plain vectors between steps. No part of a step's graph outlives it, so memory does
 //! not grow during long training.
@@ -9,12 +9,12 @@ use std::sync::Arc;
 use burn_tensor::activation::{relu, softplus};
 use burn_tensor::{Device, Tensor, TensorData};
 use codeco_actors::pdlc::forecaster::{self, Forecaster, HIDDEN, OUTPUTS, PARTS};
+use codeco_actors::pdlc::input::INPUTS;
 use codeco_actors::pdlc::loss::quantile;
-use codeco_actors::pdlc::outlook::INPUTS;
 use codeco_protocol::gossip::HORIZON;
 
 use super::dataset::Example;
-use super::judged;
+use super::mean_losses;
 
 /// Shapes of the trained parts, in the order of [`PARTS`]; the calibration is not trained.
 const SHAPES: [[usize; 2]; 5] =
@@ -22,7 +22,7 @@ const SHAPES: [[usize; 2]; 5] =
 /// Maximum number of examples on which progress is measured.
 const PROBE_MAX: usize = 600;
 /// Number of validations during one training run.
-const LOOKS: u32 = 12;
+const VALIDATIONS: u32 = 12;
 
 /// Hyperparameters of training.
 #[derive(Debug, Clone)]
@@ -87,15 +87,15 @@ impl Training {
 
     /// Runs up to `steps` steps. Returns `true` if training is complete.
     pub fn run(&mut self, steps: u32) -> bool {
-        let look = (self.config.steps / LOOKS).max(1);
+        let validate_every = (self.config.steps / VALIDATIONS).max(1);
         for _ in 0..steps {
             if self.is_done() {
                 break;
             }
             self.step();
             self.done += 1;
-            if self.done.is_multiple_of(look) || self.is_done() {
-                self.look();
+            if self.done.is_multiple_of(validate_every) || self.is_done() {
+                self.validate();
             }
         }
         self.is_done()
@@ -157,11 +157,11 @@ impl Training {
     }
 
     /// Evaluates the current weights on the validation set, and keeps them if they are the best so far.
-    fn look(&mut self) {
+    fn validate(&mut self) {
         let Some(model) = model(&self.parts, &[0.0; HORIZON]) else { return };
         let stride = self.validation.len().div_ceil(PROBE_MAX).max(1);
         let probe: Vec<Example> = self.validation.iter().step_by(stride).copied().collect();
-        let (loss, _) = judged(&model, &probe);
+        let (loss, _) = mean_losses(&model, &probe);
         if loss.is_finite() && self.best.as_ref().is_none_or(|(best, _)| loss < *best) {
             self.best = Some((loss, self.parts.clone()));
         }

@@ -14,13 +14,13 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use codeco_actors::acm::answers::{CertAuthority, Certified, Handover, Standing};
+use codeco_actors::acm::answers::{CertAuthority, CertifiedMember, Handover, TrustStatus};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
-    Asker, Ca, ChainSummary, JoinGrant, JoinHandler, JoinRefusal, JoinRequest, KeyHash, REVOCATIONS_MAX,
-    Registrar, RenewGrant, RenewHandler, RenewRequest, Revocation, Revoked, SignedTrust, SpiffeId, TokenId,
-    Trust, TrustClock, TrustList, Validity, certificate_pem, read_private, write_private,
+    Ca, ChainSummary, JoinGrant, JoinHandler, JoinRefusal, JoinRequest, KeyHash, REVOCATIONS_MAX, Registrar,
+    RenewGrant, RenewHandler, RenewRequest, RenewRequester, Revocation, RevocationTarget, SignedTrust,
+    SpiffeId, TokenId, Trust, TrustClock, TrustList, Validity, certificate_pem, read_private, write_private,
 };
 
 use super::HubError;
@@ -37,13 +37,13 @@ const BOOK_LEN_MAX: u64 = 16 << 20;
 const BOOK_MAX: usize = 20_000;
 
 /// Returns `true` if a member may receive an issuer certificate for its cluster.
-pub(super) type Entitled = Arc<dyn Fn(&Identity) -> bool + Send + Sync>;
+pub(super) type IssuerPolicy = Arc<dyn Fn(&Identity) -> bool + Send + Sync>;
 
 struct Inner {
     ca: Arc<Ca>,
     former: Option<Ca>,
     next: Option<Ca>,
-    book: BTreeMap<MemberId, Certified>,
+    book: BTreeMap<MemberId, CertifiedMember>,
 }
 
 /// The hub's certificate authority, with its trust list and its record of certified members.
@@ -55,7 +55,7 @@ pub(super) struct Authority {
     issuer_life: Duration,
     trust: Trust,
     inner: Mutex<Inner>,
-    pub(super) entitled: OnceLock<Entitled>,
+    pub(super) entitled: OnceLock<IssuerPolicy>,
 }
 
 impl fmt::Debug for Authority {
@@ -102,7 +102,7 @@ impl Authority {
         let book_path = folder.join(BOOK_FILE);
         let book = match read_private(&book_path, BOOK_LEN_MAX) {
             Ok(content) => {
-                let known: Vec<Certified> =
+                let known: Vec<CertifiedMember> =
                     serde_json::from_slice(&content).map_err(|e| state(&book_path, e.to_string()))?;
                 known.into_iter().map(|certified| (certified.identity.id, certified)).collect()
             }
@@ -143,17 +143,17 @@ impl Authority {
     }
 
     /// Records a certified member and persists the record.
-    fn remember(&self, identity: &Identity, not_after: WallTime) -> Result<(), String> {
+    fn record_member(&self, identity: &Identity, not_after: WallTime) -> Result<(), String> {
         let mut inner = self.inner();
         if inner.book.len() >= BOOK_MAX && !inner.book.contains_key(&identity.id) {
             return Ok(());
         }
-        inner.book.insert(identity.id, Certified { identity: identity.clone(), not_after });
+        inner.book.insert(identity.id, CertifiedMember { identity: identity.clone(), not_after });
         self.write_book(&inner)
     }
 
     fn write_book(&self, inner: &Inner) -> Result<(), String> {
-        let all: Vec<&Certified> = inner.book.values().collect();
+        let all: Vec<&CertifiedMember> = inner.book.values().collect();
         let text = serde_json::to_vec(&all).map_err(|e| e.to_string())?;
         write_private(&self.folder.join(BOOK_FILE), &text).map_err(|e| e.to_string())
     }
@@ -174,7 +174,7 @@ impl Authority {
             }
             _ => None,
         };
-        self.remember(asker, validity.not_after)?;
+        self.record_member(asker, validity.not_after)?;
         Ok(RenewGrant {
             certificate: issued.der,
             issuer: None,
@@ -203,16 +203,16 @@ impl Authority {
     /// description of the step.
     pub(super) fn step(
         &self,
-        standings: &BTreeMap<MemberId, Standing>,
+        statuses: &BTreeMap<MemberId, TrustStatus>,
     ) -> Result<Option<&'static str>, String> {
         let handover = self.handover();
-        if handover == Handover::None || !self.awaited(standings).is_empty() {
+        if handover == Handover::None || !self.awaited(statuses).is_empty() {
             return Ok(None);
         }
         let mut inner = self.inner();
         match handover {
             Handover::None => Ok(None),
-            Handover::MadeKnown => {
+            Handover::Announced => {
                 let Some(next) = inner.next.as_ref().map(Ca::key_hash) else {
                     return Err(
                         "the key of the successor is gone: restore next.pem in the authority's folder".into(),
@@ -254,14 +254,14 @@ impl Authority {
 }
 
 impl CertAuthority for Authority {
-    fn members(&self) -> Vec<Certified> {
+    fn members(&self) -> Vec<CertifiedMember> {
         self.inner().book.values().cloned().collect()
     }
 
-    fn revoke(&self, what: Revoked) -> Result<bool, String> {
+    fn revoke(&self, what: RevocationTarget) -> Result<bool, String> {
         let inner = self.inner();
         let list = self.trust.list();
-        if list.revoked.iter().any(|known| known.what == what) {
+        if list.revoked.iter().any(|known| known.target == what) {
             return Ok(false);
         }
         if list.revoked.len() >= REVOCATIONS_MAX {
@@ -272,7 +272,7 @@ impl CertAuthority for Authority {
         // Otherwise the revoked member could rejoin with its original join token.
         let at = self.clock.now();
         self.registrar.with_book(|book| book.forget_bearers(at)).map_err(|e| e.to_string())?;
-        self.announce(&inner, |list| list.revoked.push(Revocation { what, at }))?;
+        self.announce(&inner, |list| list.revoked.push(Revocation { target: what, at }))?;
         Ok(true)
     }
 
@@ -295,22 +295,22 @@ impl CertAuthority for Authority {
         let list = self.trust.list();
         match list.roots.as_slice() {
             [_] => Handover::None,
-            [old, ..] if KeyHash::of_certificate(old) == Ok(list.active) => Handover::MadeKnown,
+            [old, ..] if KeyHash::of_certificate(old) == Ok(list.active) => Handover::Announced,
             _ => Handover::Reissuing,
         }
     }
 
-    fn awaited(&self, standings: &BTreeMap<MemberId, Standing>) -> Vec<Identity> {
+    fn awaited(&self, statuses: &BTreeMap<MemberId, TrustStatus>) -> Vec<Identity> {
         let (list, handover) = (self.trust.list(), self.handover());
-        let followed = |standing: &Standing| match handover {
+        let followed = |status: &TrustStatus| match handover {
             Handover::None => true,
-            Handover::MadeKnown => standing.trust >= list.version,
-            Handover::Reissuing => standing.authority == list.active,
+            Handover::Announced => status.trust >= list.version,
+            Handover::Reissuing => status.authority == list.active,
         };
         let book = self.inner().book.clone();
         book.into_values()
             .filter(|known| !self.trust.is_member_revoked(known.identity.id))
-            .filter(|known| !standings.get(&known.identity.id).is_some_and(followed))
+            .filter(|known| !statuses.get(&known.identity.id).is_some_and(followed))
             .map(|known| known.identity)
             .collect()
     }
@@ -318,7 +318,7 @@ impl CertAuthority for Authority {
 
 #[async_trait]
 impl RenewHandler for Authority {
-    async fn renew(&self, asker: Asker, request: RenewRequest) -> Result<RenewGrant, String> {
+    async fn renew(&self, asker: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
         // Blocking is acceptable: the files are small, and a member renews only every sixteen hours.
         tokio::task::block_in_place(|| self.certify(asker.identity(), &request))
     }
@@ -331,15 +331,15 @@ impl JoinHandler for Authority {
         if let Ok(id) = SpiffeId::of_certificate(&grant.certificate) {
             let chain = [grant.certificate.clone().into()];
             let ends = ChainSummary::of(&chain).map_or(WallTime(0), |chain| chain.validity.not_after);
-            if let Err(error) = tokio::task::block_in_place(|| self.remember(&id.identity, ends)) {
+            if let Err(error) = tokio::task::block_in_place(|| self.record_member(&id.identity, ends)) {
                 tracing::warn!(%error, "a new member is not remembered by the authority yet");
             }
         }
         Ok(grant)
     }
 
-    fn founds(&self, token: TokenId, member: MemberId) -> bool {
-        self.registrar.founds(token, member)
+    fn is_founder(&self, token: TokenId, member: MemberId) -> bool {
+        self.registrar.is_founder(token, member)
     }
 }
 
@@ -376,8 +376,8 @@ mod tests {
         RenewRequest { signing_request: request(), issuer_request: issuer.then(request) }
     }
 
-    fn standing(trust: u64, authority: KeyHash) -> Standing {
-        Standing { trust, authority }
+    fn trust_status(trust: u64, authority: KeyHash) -> TrustStatus {
+        TrustStatus { trust, authority }
     }
 
     #[test]
@@ -389,9 +389,9 @@ mod tests {
             authority.certify(&node(id), &request(false)).unwrap();
         }
         assert!(authority.rotate().unwrap() && !authority.rotate().unwrap(), "one at a time");
-        assert_eq!((authority.handover(), authority.trust().version()), (Handover::MadeKnown, 1));
+        assert_eq!((authority.handover(), authority.trust().version()), (Handover::Announced, 1));
         let mut standings =
-            BTreeMap::from([(MemberId(1), standing(1, old)), (MemberId(2), standing(0, old))]);
+            BTreeMap::from([(MemberId(1), trust_status(1, old)), (MemberId(2), trust_status(0, old))]);
         assert_eq!(authority.step(&standings).unwrap(), None);
         assert_eq!(authority.awaited(&standings), [node(2)]);
         assert_eq!(
@@ -402,7 +402,7 @@ mod tests {
 
         let authority = open(folder.path());
         assert_eq!(authority.awaited(&BTreeMap::new()).len(), 2, "known after a restart");
-        standings.insert(MemberId(2), standing(1, old));
+        standings.insert(MemberId(2), trust_status(1, old));
         assert!(authority.step(&standings).unwrap().is_some());
         let new = authority.ca().key_hash();
         assert_ne!(new, old);
@@ -411,9 +411,9 @@ mod tests {
 
         let authority = open(folder.path());
         assert_eq!((authority.handover(), authority.ca().key_hash()), (Handover::Reissuing, new));
-        standings.insert(MemberId(1), standing(2, new));
+        standings.insert(MemberId(1), trust_status(2, new));
         // The second member is not coming back.
-        assert!(authority.revoke(Revoked::Member(MemberId(2))).unwrap());
+        assert!(authority.revoke(RevocationTarget::Member(MemberId(2))).unwrap());
         assert!(authority.certify(&node(2), &request(false)).unwrap_err().contains("revoked"));
         assert!(authority.step(&standings).unwrap().is_some());
         assert_eq!(authority.handover(), Handover::None);
@@ -435,7 +435,7 @@ mod tests {
         let again = registrar.admit(&request).unwrap();
         let chain = [again.certificate.into()];
         let serial = ChainSummary::of(&chain).unwrap().serial;
-        assert!(authority.revoke(Revoked::Certificate(serial)).unwrap());
+        assert!(authority.revoke(RevocationTarget::Certificate(serial)).unwrap());
         assert_eq!(registrar.admit(&request).unwrap_err().code, JoinRefusalCode::UsedToken);
     }
 

@@ -3,8 +3,8 @@
 mod authority;
 mod identity;
 mod inspector;
+mod observer;
 mod options;
-mod watch;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -12,27 +12,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use codeco_actors::acm::access::{spread_api, tokens_child};
-use codeco_actors::acm::answers::{CertAuthority, MemberFleet, standings};
+use codeco_actors::acm::access::{publish_api_address, tokens_child};
+use codeco_actors::acm::answers::{CertAuthority, MemberFleet, trust_statuses};
 use codeco_actors::acm::api::{ApiTokens, ApiTokensError, Refusals};
-use codeco_actors::acm::clusters::tell_home;
+use codeco_actors::acm::clusters::update_home;
 use codeco_actors::acm::home::{HomeRef, home_child};
 use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
 use codeco_actors::acm::serve::{refusals_metric, serve_api};
-use codeco_actors::evidence::Note;
-use codeco_actors::fabric::{LinksConfig, LinksMessage, Watcher, links_child};
+use codeco_actors::evidence::NewEvent;
+use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_child};
 use codeco_actors::netma::netma_child;
-use codeco_actors::pdlc::judge::Learning;
+use codeco_actors::pdlc::evaluator::Learning;
 use codeco_actors::process::{
-    Faults, IdentityState, Member, MemberConfig, MemberError, Pace, Samples, TrustKeeper, following_child,
-    note_supervision, panic_by, periodic_child, serve_health,
+    Faults, IdentityState, IntervalBounds, Member, MemberConfig, MemberError, Samples, TrustUpdater,
+    change_driven_child, panic_by, periodic_child, report_supervision, serve_health,
 };
 use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_actors::swm::actor::CoreMessage;
-use codeco_actors::swm::post::Cores;
+use codeco_actors::swm::router::Cores;
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::{
-    CaError, ClockNote, CredentialsError, CredentialsSlot, IssueError, JoinHandler, KeyError, Registrar,
+    CaError, ClockFile, CredentialsError, CredentialsSlot, IssueError, JoinHandler, KeyError, Registrar,
     RenewHandler, TokenBookError, TrustClock,
 };
 use futures::FutureExt as _;
@@ -115,7 +115,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     };
     let clock = TrustClock::system();
     let time_path = config.state.join("time");
-    let time = ClockNote::open(&time_path, &clock)
+    let time = ClockFile::open(&time_path, &clock)
         .map_err(|e| HubError::State { path: time_path.clone(), detail: e.to_string() })?;
     let established = identity::establish(&config, &clock)?;
     let (registrar, credentials) = (established.registrar, established.credentials);
@@ -143,20 +143,21 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     {
         let member = Arc::clone(&member);
         // Cannot fail: this is the only place that sets the value.
-        let _ = authority.entitled.set(Arc::new(move |who| watch::leads_its_cluster(&member.commons, who)));
+        let _ =
+            authority.entitled.set(Arc::new(move |who| observer::leads_its_cluster(&member.commons, who)));
     }
     let keys = Keys {
         authority: Arc::clone(&authority),
         slot: Arc::clone(&slot),
         clock,
         time,
-        told: AtomicU64::new(0),
+        admin_file_version: AtomicU64::new(0),
     };
-    let tree = plant(&config, &member, &registrar, &Arc::new(keys), &tokens);
-    tokio::spawn(note_supervision(tree.supervision, Arc::clone(&member)));
+    let tree = build_supervision_tree(&config, &member, &registrar, &Arc::new(keys), &tokens);
+    tokio::spawn(report_supervision(tree.supervision, Arc::clone(&member)));
     let root =
         Supervisor::start(tree.root, &member.actors).await.map_err(|e| HubError::Tree(e.to_string()))?;
-    spread_api(&member, api_address);
+    publish_api_address(&member, api_address);
     let home = tree.home;
     let fleet = Arc::new(MemberFleet {
         member: Arc::clone(&member),
@@ -169,8 +170,8 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     let serving = kubernetes.map(|client| {
         let fleet = Arc::clone(&fleet) as Arc<dyn codeco_actors::acm::fleet::Fleet>;
         let commons = Arc::clone(&member.commons);
-        let heard = Arc::new(move || codeco_actors::acm::clusters::others(&commons).alive);
-        let server = crate::kubernetes::Server { client, fleet, own: member.commons.own.id, heard };
+        let alive_members = Arc::new(move || codeco_actors::acm::clusters::others(&commons).alive);
+        let server = crate::kubernetes::Server { client, fleet, own: member.commons.own.id, alive_members };
         tokio::spawn(server.keep_serving(stopped.clone()))
     });
     let (api_server, refusals) = serve_api(&member, api, slot, fleet, tokens, stopped.clone())
@@ -223,7 +224,7 @@ struct Tree {
 
 /// Builds the supervision tree: links, identity, and ACM with the home of applications and its view of
 /// clusters.
-fn plant(
+fn build_supervision_tree(
     config: &HubConfig,
     member: &Arc<Member>,
     registrar: &Registrar,
@@ -240,19 +241,21 @@ fn plant(
         events: events.clone(),
         seed,
     };
-    let watcher: Arc<dyn Watcher> = Arc::new(watch::HubWatcher { member: Arc::clone(member) });
+    let watcher: Arc<dyn LinksObserver> = Arc::new(observer::HubObserver { member: Arc::clone(member) });
     let (hubs, peers, relays) = (Vec::new(), Vec::new(), Vec::new());
-    let links_config = LinksConfig { hubs, peers, relays, watcher, membership: config.membership, seed };
+    let links_config =
+        LinksConfig { hubs, peers, relays, observer: watcher, membership: config.membership, seed };
     let (links, links_ref) = links_child(Arc::clone(&member.commons), links_config, policy);
 
     let (home, home_ref) = home_child(&config.state, member, seed, policy);
-    member.commons.post.set_cores(Cores { ledger: None, elector: None, home: Some(home_ref.clone()) });
+    member.commons.router.set_cores(Cores { ledger: None, elector: None, home: Some(home_ref.clone()) });
     let (clusters, clusters_ref) = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
-        let pace = Pace { least: Duration::from_millis(50), most: Duration::from_secs(1) };
-        let follows = vec![member.commons.follow_known(), member.commons.sessions.follow()];
-        following_child("clusters", policy, pace, follows, move || {
-            tell_home(&member.commons, &home);
+        let pace = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
+        let follows =
+            vec![member.commons.subscribe_fleet_changes(), member.commons.sessions.subscribe_changes()];
+        change_driven_child("clusters", policy, pace, follows, move || {
+            update_home(&member.commons, &home);
             async { Ok(()) }.boxed()
         })
     };
@@ -260,7 +263,7 @@ fn plant(
     let (identity, _) = {
         let (config, member, keys) = (config.clone(), Arc::clone(member), Arc::clone(keys));
         let trust = keys.authority.trust();
-        let keeper = Arc::new(TrustKeeper::new(&keys.authority.trust_path(), trust.version()));
+        let keeper = Arc::new(TrustUpdater::new(&keys.authority.trust_path(), trust.version()));
         periodic_child("identity", policy, Duration::from_secs(1), move || {
             let (config, member, keys) = (config.clone(), Arc::clone(&member), Arc::clone(&keys));
             let keeper = Arc::clone(&keeper);
@@ -308,22 +311,22 @@ struct Keys {
     authority: Arc<Authority>,
     slot: Arc<CredentialsSlot>,
     clock: TrustClock,
-    time: ClockNote,
+    time: ClockFile,
     /// Version of the trust list last written to the administrator's file.
-    told: AtomicU64,
+    admin_file_version: AtomicU64,
 }
 
 impl Keys {
     fn tick(&self, config: &HubConfig, member: &Member) -> Result<(), String> {
         let version = self.authority.trust().version();
-        if self.told.load(Ordering::Relaxed) != version {
+        if self.admin_file_version.load(Ordering::Relaxed) != version {
             identity::refresh_access(config, &self.authority.pem())?;
-            self.told.store(version, Ordering::Relaxed);
+            self.admin_file_version.store(version, Ordering::Relaxed);
         }
-        self.time.keep().map_err(|e| e.to_string())?;
-        let standings = standings(&member.commons);
-        if let Some(done) = self.authority.step(&standings)? {
-            member.events.tell(Note {
+        self.time.persist_if_due().map_err(|e| e.to_string())?;
+        let statuses = trust_statuses(&member.commons);
+        if let Some(done) = self.authority.step(&statuses)? {
+            member.events.record(NewEvent {
                 kind: EventType::Normal,
                 reason: "AuthorityHandover",
                 object_kind: "Member",
@@ -353,7 +356,7 @@ fn samples(member: Arc<Member>, home: HomeRef, refusals: Arc<Refusals>) -> Sampl
         metrics.push(refusals_metric(&refusals));
         metrics.extend(cluster_metrics(&member));
         metrics.extend(app_metrics(&runtime, &home));
-        metrics.push(member.doubles.metric());
+        metrics.push(member.duplicates.metric());
         metrics
     })
 }

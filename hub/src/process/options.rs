@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use codeco_actors::pdlc::judge::Learning;
+use codeco_actors::pdlc::evaluator::Learning;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_actors::process::{ConfigError, LogFormat, MembershipProfile, load_file, resolve_options};
 use codeco_membership::RingConfig;

@@ -19,7 +19,7 @@ const JITTER_PART: f64 = 8.0;
 /// Weight of the old value in QUIC's smoothed round trip (RFC 9002 §5.3).
 const SMOOTHING: f64 = 7.0 / 8.0;
 /// Acknowledgements between two readings beyond which more add no information.
-const ANSWERS_MAX: u64 = 64;
+const ACKS_MAX: u64 = 64;
 /// Decay factor, per reading, of the packet counts from which loss is computed.
 const LOSS_MEMORY: f64 = 0.98;
 /// Minimum number of sent packets before loss is reported.
@@ -47,7 +47,7 @@ pub struct Link {
     smoothed_ns: u64,
     sample: Option<Sample>,
     jitter_ns: Option<f64>,
-    least: Least,
+    least: WindowedMin,
     sent: f64,
     lost: f64,
     probes: u32,
@@ -59,7 +59,7 @@ pub struct Link {
 struct Sample {
     mean_ns: f64,
     /// Effective sample size: the number of equally weighted samples whose mean has the same variance.
-    worth: f64,
+    effective_count: f64,
 }
 
 impl Sample {
@@ -67,17 +67,18 @@ impl Sample {
     /// acknowledgements.
     #[allow(clippy::cast_precision_loss)]
     fn of(before: u64, after: u64, answers: u64) -> Self {
-        let answers = i32::try_from(answers.min(ANSWERS_MAX)).unwrap_or(1);
+        let answers = i32::try_from(answers.min(ACKS_MAX)).unwrap_or(1);
         // The newest sample has weight 1/8, and each older one 7/8 of the weight of its successor.
         let kept = SMOOTHING.powi(answers);
         let mean_ns = ((after as f64 - before as f64 * kept) / (1.0 - kept)).max(0.0);
         let worth = (1.0 - kept).powi(2) * (1.0 + SMOOTHING) / ((1.0 - SMOOTHING) * (1.0 - kept * kept));
-        Self { mean_ns, worth }
+        Self { mean_ns, effective_count: worth }
     }
 
     /// Returns the difference of two means, scaled to the difference expected of single samples.
-    fn differs(self, other: Self) -> f64 {
-        (self.mean_ns - other.mean_ns).abs() * (2.0 / (1.0 / self.worth + 1.0 / other.worth)).sqrt()
+    fn scaled_difference(self, other: Self) -> f64 {
+        (self.mean_ns - other.mean_ns).abs()
+            * (2.0 / (1.0 / self.effective_count + 1.0 / other.effective_count)).sqrt()
     }
 
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
@@ -88,14 +89,14 @@ impl Sample {
 
 /// The minimum over the current half minute and the previous one.
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Least {
+struct WindowedMin {
     now: Option<u64>,
     before: Option<u64>,
     since: BootTime,
 }
 
-impl Least {
-    fn take(&mut self, now: BootTime, value: u64) {
+impl WindowedMin {
+    fn record(&mut self, now: BootTime, value: u64) {
         if now.since(self.since) >= WINDOW {
             let both = now.since(self.since).0 >= 2 * WINDOW.0;
             self.before = if both { None } else { self.now };
@@ -118,7 +119,7 @@ impl Link {
             smoothed_ns: 0,
             sample: None,
             jitter_ns: None,
-            least: Least { now: None, before: None, since: now },
+            least: WindowedMin { now: None, before: None, since: now },
             sent: 0.0,
             lost: 0.0,
             probes: 0,
@@ -142,20 +143,20 @@ impl Link {
     /// a round trip.
     #[must_use]
     pub fn round_trip(&self) -> Option<Micros> {
-        self.tells().then_some(Micros(self.smoothed_ns / 1_000))
+        self.has_measurement().then_some(Micros(self.smoothed_ns / 1_000))
     }
 
     /// Returns the minimum round trip of the last 30 to 60 seconds.
     #[must_use]
-    pub fn least(&self) -> Option<Micros> {
-        self.least.get().filter(|_| self.tells()).map(|ns| Micros(ns / 1_000))
+    pub fn min_round_trip(&self) -> Option<Micros> {
+        self.least.get().filter(|_| self.has_measurement()).map(|ns| Micros(ns / 1_000))
     }
 
     /// Mean difference of consecutive round trips.
     #[must_use]
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     pub fn jitter(&self) -> Option<Micros> {
-        self.jitter_ns.filter(|_| self.tells()).map(|ns| Micros((ns / 1_000.0) as u64))
+        self.jitter_ns.filter(|_| self.has_measurement()).map(|ns| Micros((ns / 1_000.0) as u64))
     }
 
     /// Returns the share of packets lost in about the last minute; `None` until enough packets have been
@@ -168,7 +169,7 @@ impl Link {
     /// Largest UDP payload its path carries.
     #[must_use]
     pub fn mtu(&self) -> Option<u16> {
-        self.last.filter(|_| self.tells()).map(|sample| sample.mtu)
+        self.last.filter(|_| self.has_measurement()).map(|sample| sample.mtu)
     }
 
     /// Returns the number of own probes sent over the current connection.
@@ -182,25 +183,25 @@ impl Link {
     }
 
     /// Records that a probe was sent.
-    pub(super) fn note_probe(&mut self, now: BootTime) {
+    pub(super) fn record_probe(&mut self, now: BootTime) {
         self.probes = self.probes.saturating_add(1);
         self.last_probe = Some(now);
     }
 
-    fn tells(&self) -> bool {
+    fn has_measurement(&self) -> bool {
         self.measured.is_some() && self.state != LinkState::Down
     }
 
     /// Updates the link from one reading. `echo` is the round trip that an own probe measured since the
     /// previous reading. Returns `true` if any reply arrived, so that the round trip is fresh.
-    pub(super) fn look(
+    pub(super) fn update(
         &mut self,
         now: BootTime,
         path: Option<PathSample>,
-        believed: Option<Liveness>,
+        liveness: Option<Liveness>,
         echo: Option<Micros>,
     ) -> bool {
-        self.state = match (believed, path) {
+        self.state = match (liveness, path) {
             (Some(Liveness::Dead | Liveness::Left), _) => LinkState::Down,
             (Some(Liveness::Suspect), _) => LinkState::Silent,
             (_, Some(_)) => LinkState::Up,
@@ -208,8 +209,8 @@ impl Link {
         };
         match path {
             Some(path) => {
-                let answered = self.take(now, path);
-                answered | self.take_echo(now, echo)
+                let answered = self.record_path(now, path);
+                answered | self.record_echo(now, echo)
             }
             None => {
                 self.last = None;
@@ -220,22 +221,22 @@ impl Link {
 
     /// Records a single round trip. It reveals the path's minimum latency, which QUIC's mean of many samples
     /// hides.
-    fn take_echo(&mut self, now: BootTime, echo: Option<Micros>) -> bool {
+    fn record_echo(&mut self, now: BootTime, echo: Option<Micros>) -> bool {
         let Some(echo) = echo else { return false };
-        self.least.take(now, echo.0.saturating_mul(1_000));
+        self.least.record(now, echo.0.saturating_mul(1_000));
         self.measured = Some(now);
         true
     }
 
     #[allow(clippy::cast_precision_loss)]
-    fn take(&mut self, now: BootTime, path: PathSample) -> bool {
+    fn record_path(&mut self, now: BootTime, path: PathSample) -> bool {
         let smoothed = u64::try_from(path.smoothed.as_nanos()).unwrap_or(u64::MAX);
         let before = self.last.replace(path).filter(|last| last.connection == path.connection);
         let Some(before) = before else {
             // A new connection has only one value, measured during its handshake.
             (self.smoothed_ns, self.sample) = (smoothed, None);
             (self.probes, self.last_probe) = (0, None);
-            self.least.take(now, smoothed);
+            self.least.record(now, smoothed);
             self.measured = Some(now);
             return true;
         };
@@ -247,9 +248,9 @@ impl Link {
         }
         self.measured = Some(now);
         let sample = Sample::of(self.smoothed_ns, smoothed, answers);
-        self.least.take(now, sample.whole_ns());
+        self.least.record(now, sample.whole_ns());
         if let Some(last) = self.sample {
-            let difference = last.differs(sample);
+            let difference = last.scaled_difference(sample);
             let jitter = self.jitter_ns.unwrap_or(difference);
             self.jitter_ns = Some(jitter + (difference - jitter) / JITTER_PART);
         }
@@ -278,14 +279,14 @@ mod tests {
             Self { sample, link: Link::new(BootTime(0)), now: BootTime(0) }
         }
 
-        fn look(&mut self, measured: Option<Duration>) -> bool {
+        fn step(&mut self, measured: Option<Duration>) -> bool {
             self.now = self.now + Micros::from_secs(1);
             self.sample.sent += 2;
             if let Some(measured) = measured {
                 self.sample.smoothed = (self.sample.smoothed * 7 + measured) / 8;
                 self.sample.acks += 1;
             }
-            self.link.look(self.now, Some(self.sample), Some(Liveness::Alive), None)
+            self.link.update(self.now, Some(self.sample), Some(Liveness::Alive), None)
         }
     }
 
@@ -294,13 +295,13 @@ mod tests {
         let mut path = Path::new(Duration::from_millis(20));
         for look in 0..200 {
             let swing = if look % 2 == 0 { 15 } else { 25 };
-            assert!(path.look(Some(Duration::from_millis(swing))));
+            assert!(path.step(Some(Duration::from_millis(swing))));
         }
         let jitter = path.link.jitter().unwrap();
         assert!((9_900..10_100).contains(&jitter.0), "10 ms from sample to sample: {jitter}");
         let round_trip = path.link.round_trip().unwrap();
         assert!((19_000..21_000).contains(&round_trip.0), "{round_trip}");
-        let least = path.link.least().unwrap();
+        let least = path.link.min_round_trip().unwrap();
         assert!((14_900..15_100).contains(&least.0), "{least}");
     }
 
@@ -315,7 +316,7 @@ mod tests {
                     path.sample.smoothed = (path.sample.smoothed * 7 + sample) / 8;
                     path.sample.acks += 1;
                 }
-                path.look(Some(Duration::from_micros(rng.u64(15_000..25_000))));
+                path.step(Some(Duration::from_micros(rng.u64(15_000..25_000))));
             }
             path.link.jitter().unwrap().0
         };
@@ -330,29 +331,29 @@ mod tests {
     fn link_that_became_longer_forgets_how_short_it_was() {
         let mut path = Path::new(Duration::from_millis(1));
         for _ in 0..10 {
-            path.look(Some(Duration::from_millis(1)));
+            path.step(Some(Duration::from_millis(1)));
         }
         for _ in 0..70 {
-            path.look(Some(Duration::from_millis(100)));
+            path.step(Some(Duration::from_millis(100)));
         }
-        assert!(path.link.least().unwrap() >= Micros::from_millis(99), "{:?}", path.link);
+        assert!(path.link.min_round_trip().unwrap() >= Micros::from_millis(99), "{:?}", path.link);
     }
 
     #[test]
     fn link_without_answers_is_not_measured_again_and_one_that_is_down_tells_no_round_trip() {
         let mut path = Path::new(Duration::from_millis(1));
-        path.look(Some(Duration::from_millis(1)));
+        path.step(Some(Duration::from_millis(1)));
         let measured = path.link.measured();
-        assert!(!path.look(None));
+        assert!(!path.step(None));
         assert_eq!(path.link.measured(), measured);
-        path.link.look(path.now, Some(path.sample), Some(Liveness::Suspect), None);
+        path.link.update(path.now, Some(path.sample), Some(Liveness::Suspect), None);
         assert_eq!(path.link.state(), LinkState::Silent);
-        path.link.look(path.now, None, Some(Liveness::Dead), None);
+        path.link.update(path.now, None, Some(Liveness::Dead), None);
         assert_eq!(
-            (path.link.state(), path.link.round_trip(), path.link.least()),
+            (path.link.state(), path.link.round_trip(), path.link.min_round_trip()),
             (LinkState::Down, None, None)
         );
-        path.link.look(path.now, None, Some(Liveness::Alive), None);
+        path.link.update(path.now, None, Some(Liveness::Alive), None);
         assert_eq!((path.link.state(), path.link.measured()), (LinkState::Idle, measured));
     }
 
@@ -362,12 +363,12 @@ mod tests {
         assert_eq!(path.link.loss(), None);
         for look in 0..50 {
             path.sample.lost += look % 2;
-            path.look(Some(Duration::from_millis(1)));
+            path.step(Some(Duration::from_millis(1)));
         }
         let loss = path.link.loss().unwrap();
         assert!((0.2..0.3).contains(&loss), "one of four: {loss}");
         for _ in 0..200 {
-            path.look(Some(Duration::from_millis(1)));
+            path.step(Some(Duration::from_millis(1)));
         }
         assert!(path.link.loss().unwrap() < 0.01);
     }
@@ -376,16 +377,19 @@ mod tests {
     fn link_that_carries_much_tells_by_a_probe_of_its_own_how_short_it_is() {
         let mut path = Path::new(Duration::from_millis(9));
         for _ in 0..5 {
-            path.look(Some(Duration::from_millis(9)));
+            path.step(Some(Duration::from_millis(9)));
         }
         assert!(
-            path.link.least().unwrap() >= Micros::from_millis(8),
+            path.link.min_round_trip().unwrap() >= Micros::from_millis(8),
             "of the mean that is all that is known"
         );
         path.now = path.now + Micros::from_secs(1);
         let echo = Some(Micros::from_millis(2));
-        assert!(path.link.look(path.now, Some(path.sample), Some(Liveness::Alive), echo), "it is an answer");
-        assert_eq!(path.link.least(), echo);
+        assert!(
+            path.link.update(path.now, Some(path.sample), Some(Liveness::Alive), echo),
+            "it is an answer"
+        );
+        assert_eq!(path.link.min_round_trip(), echo);
         assert_eq!(path.link.measured(), Some(path.now));
         assert!(path.link.round_trip().unwrap() >= Micros::from_millis(8), "what is usual is told as before");
     }
@@ -393,9 +397,9 @@ mod tests {
     #[test]
     fn link_of_a_new_connection_counts_from_its_beginning() {
         let mut path = Path::new(Duration::from_millis(1));
-        path.look(Some(Duration::from_millis(1)));
+        path.step(Some(Duration::from_millis(1)));
         path.sample = PathSample { connection: 2, acks: 0, sent: 1, lost: 0, ..path.sample };
-        assert!(path.look(None), "its handshake has measured it");
-        assert!(!path.look(None));
+        assert!(path.step(None), "its handshake has measured it");
+        assert!(!path.step(None));
     }
 }

@@ -29,9 +29,9 @@ use vivaldi::Vivaldi;
 /// Maximum number of links tracked.
 pub const LINKS_MAX: usize = 8_192;
 /// Maximum number of round trips reported to a lead.
-pub const ROUND_TRIPS_TOLD_MAX: usize = 64;
+pub const ROUND_TRIPS_REPORTED_MAX: usize = 64;
 /// Time for which a link is remembered after its connection has closed.
-const REMEMBERED: Micros = Micros::from_secs(600);
+const IDLE_LINK_TTL: Micros = Micros::from_secs(600);
 /// A round trip that has changed by less than this share, or by less than [`CHANGE_MIN`], is not reported.
 const CHANGE_SHARE: f64 = 0.25;
 /// See [`CHANGE_SHARE`].
@@ -50,11 +50,11 @@ const POINT_EVERY_MAX: Micros = Micros::from_secs(240);
 
 /// One reading of the link to one member.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Seen {
+pub struct PeerSample {
     /// Path statistics of the connection, if there is one.
     pub path: Option<PathSample>,
     /// The member's liveness according to the membership core.
-    pub believed: Option<Liveness>,
+    pub liveness: Option<Liveness>,
     /// The network coordinate that the member has published.
     pub point: Option<Coordinate>,
     /// The round trip that an own probe has measured since the previous reading.
@@ -63,7 +63,7 @@ pub struct Seen {
 
 /// The outputs of one update of the core.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Told {
+pub struct NetmaOutput {
     /// For the lead: all round trips, if some have changed.
     pub round_trips: Option<Vec<(MemberId, Micros)>>,
     /// For all peers: the own coordinate, if it has moved.
@@ -78,12 +78,12 @@ pub struct Netma {
     links: BTreeMap<MemberId, Link>,
     point: Vivaldi,
     prober: probing::Prober,
-    told_round_trips: Vec<(MemberId, Micros)>,
+    reported_round_trips: Vec<(MemberId, Micros)>,
     last_round_trips: Option<BootTime>,
     pace: Micros,
-    told_point: Option<Coordinate>,
+    reported_point: Option<Coordinate>,
     next_point: BootTime,
-    words: u32,
+    point_reports: u32,
 }
 
 impl Netma {
@@ -94,12 +94,12 @@ impl Netma {
             links: BTreeMap::new(),
             point: Vivaldi::new(seed),
             prober: probing::Prober::new(now),
-            told_round_trips: Vec::new(),
+            reported_round_trips: Vec::new(),
             last_round_trips: None,
             pace: Micros::from_secs(1),
-            told_point: None,
+            reported_point: None,
             next_point: now,
-            words: 0,
+            point_reports: 0,
         }
     }
 
@@ -110,16 +110,18 @@ impl Netma {
 
     /// Updates all links from one reading. A member missing from `seen` is neither connected nor known any
     /// more.
-    pub fn look(&mut self, now: BootTime, seen: &BTreeMap<MemberId, Seen>) -> Told {
-        self.forget_the_past(now, seen);
+    pub fn update(&mut self, now: BootTime, seen: &BTreeMap<MemberId, PeerSample>) -> NetmaOutput {
+        self.remove_stale_links(now, seen);
         let (mut placed, mut fresh) = (Vec::new(), Vec::new());
         for (member, seen) in seen {
             if !self.links.contains_key(member) && (seen.path.is_none() || self.links.len() >= LINKS_MAX) {
                 continue;
             }
             let link = self.links.entry(*member).or_insert_with(|| Link::new(now));
-            let is_fresh = link.look(now, seen.path, seen.believed, seen.echo);
-            if let (LinkState::Up, Some(point), Some(least)) = (link.state(), seen.point, link.least()) {
+            let is_fresh = link.update(now, seen.path, seen.liveness, seen.echo);
+            if let (LinkState::Up, Some(point), Some(least)) =
+                (link.state(), seen.point, link.min_round_trip())
+            {
                 placed.push((point, least));
                 fresh.push(is_fresh);
             }
@@ -135,22 +137,26 @@ impl Netma {
         self.point.settle();
         let error = self.point.coordinate().error_permille;
         let probe = self.prober.due(now, self.pace, error, &mut self.links);
-        Told { round_trips: self.tell_round_trips(now), coordinate: self.tell_point(now), probe }
+        NetmaOutput {
+            round_trips: self.round_trips_to_report(now),
+            coordinate: self.point_to_report(now),
+            probe,
+        }
     }
 
-    fn forget_the_past(&mut self, now: BootTime, seen: &BTreeMap<MemberId, Seen>) {
+    fn remove_stale_links(&mut self, now: BootTime, seen: &BTreeMap<MemberId, PeerSample>) {
         self.links.retain(|member, link| match seen.get(member) {
             None => false,
             // The member left cleanly: there is nothing to measure and no failure to show.
-            Some(Seen { path: None, believed: Some(Liveness::Left), .. }) => false,
+            Some(PeerSample { path: None, liveness: Some(Liveness::Left), .. }) => false,
             Some(_) => {
-                let past = link.measured().is_none_or(|measured| now.since(measured) > REMEMBERED);
+                let past = link.measured().is_none_or(|measured| now.since(measured) > IDLE_LINK_TTL);
                 link.state() != LinkState::Idle || !past
             }
         });
     }
 
-    fn tell_round_trips(&mut self, now: BootTime) -> Option<Vec<(MemberId, Micros)>> {
+    fn round_trips_to_report(&mut self, now: BootTime) -> Option<Vec<(MemberId, Micros)>> {
         let since = self.last_round_trips.map(|last| now.since(last));
         if since.is_some_and(|since| since < ROUND_TRIPS_EVERY_NEW) {
             return None;
@@ -161,36 +167,37 @@ impl Netma {
             .iter()
             .filter(|(_, link)| link.state() == LinkState::Up)
             .filter_map(|(member, link)| Some((*member, link.round_trip()?)))
-            .take(ROUND_TRIPS_TOLD_MAX)
+            .take(ROUND_TRIPS_REPORTED_MAX)
             .collect();
         let members = |list: &[(MemberId, Micros)]| list.iter().map(|(m, _)| *m).collect::<BTreeSet<_>>();
-        let (now_there, told) = (members(&present), members(&self.told_round_trips));
-        if since.is_some_and(|since| since < ROUND_TRIPS_EVERY) && now_there.is_subset(&told) {
+        let (now_there, reported) = (members(&present), members(&self.reported_round_trips));
+        if since.is_some_and(|since| since < ROUND_TRIPS_EVERY) && now_there.is_subset(&reported) {
             return None;
         }
-        let same = now_there == told
+        let same = now_there == reported
             && present
                 .iter()
-                .zip(&self.told_round_trips)
+                .zip(&self.reported_round_trips)
                 .all(|((_, a), (_, b))| !differs(*a, *b) || (seldom && !differs_much(*a, *b)));
         if same {
             return None;
         }
         self.last_round_trips = Some(now);
-        self.told_round_trips.clone_from(&present);
+        self.reported_round_trips.clone_from(&present);
         Some(present)
     }
 
-    fn tell_point(&mut self, now: BootTime) -> Option<Coordinate> {
+    fn point_to_report(&mut self, now: BootTime) -> Option<Coordinate> {
         let point = self.point.coordinate();
-        let news = match self.told_point {
+        let news = match self.reported_point {
             // The first coordinate is not accurate yet, but peers that measure this member need one to start
             // from.
             None => !self.links.is_empty(),
-            Some(told) => {
+            Some(reported) => {
                 let usable = |c: Coordinate| c.error_permille <= ERROR_USABLE_PERMILLE;
-                let surer = told.error_permille > 250 && point.error_permille * 2 < told.error_permille;
-                usable(told) != usable(point) || surer || moved(told, point) > self.worth_telling()
+                let surer =
+                    reported.error_permille > 250 && point.error_permille * 2 < reported.error_permille;
+                usable(reported) != usable(point) || surer || moved(reported, point) > self.report_threshold()
             }
         };
         if !news || now < self.next_point {
@@ -198,16 +205,16 @@ impl Netma {
         }
         let links = self.links.values().filter(|link| link.state() == LinkState::Up).count();
         let first = self.pace.0.saturating_mul(links.clamp(2, 16) as u64);
-        self.next_point = now + Micros(first << self.words.min(16)).min(POINT_EVERY_MAX);
-        self.words += 1;
-        self.told_point = Some(point);
+        self.next_point = now + Micros(first << self.point_reports.min(16)).min(POINT_EVERY_MAX);
+        self.point_reports += 1;
+        self.reported_point = Some(point);
         Some(point)
     }
 
     /// Returns the distance that the coordinate must move to be reported: a share of the median round trip.
-    fn worth_telling(&self) -> f64 {
+    fn report_threshold(&self) -> f64 {
         let mut round_trips: Vec<u64> =
-            self.links.values().filter_map(Link::least).map(|least| least.0).collect();
+            self.links.values().filter_map(Link::min_round_trip).map(|least| least.0).collect();
         round_trips.sort_unstable();
         let median = round_trips.get(round_trips.len() / 2).copied().unwrap_or(0);
         (Micros(median).as_f64() * CHANGE_SHARE).max(RESOLUTION.as_f64())

@@ -16,7 +16,7 @@ use super::{Link, LinkState};
 /// Number of initial probes on a new link, one per pace.
 const PROBES_FIRST: u32 = 10;
 /// Maximum number of probes per update.
-const PROBES_A_LOOK: usize = 16;
+const PROBES_PER_UPDATE_MAX: usize = 16;
 /// Paces between probes of established links while the own coordinate is uncertain.
 const PACES_UNSURE: u64 = 5;
 /// Paces between probes of established links once the own coordinate is accurate.
@@ -54,7 +54,7 @@ impl Prober {
         turns.sort_by_key(|(probes, last, member, _)| ((*probes).min(PROBES_FIRST), *last, *member));
         let mut due = Vec::new();
         for (probes, last, member, link) in turns {
-            if due.len() >= PROBES_A_LOOK {
+            if due.len() >= PROBES_PER_UPDATE_MAX {
                 break;
             }
             if probes < PROBES_FIRST {
@@ -70,7 +70,7 @@ impl Prober {
                 let paces = if unsure { PACES_UNSURE } else { PACES_SURE };
                 self.next = now + Micros(pace.0.saturating_mul(paces));
             }
-            link.note_probe(now);
+            link.record_probe(now);
             due.push(member);
         }
         due

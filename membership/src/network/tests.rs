@@ -6,30 +6,35 @@ use super::*;
 
 const SECOND: Micros = Micros::from_secs(1);
 
-fn path(millis: u64, look: u64) -> PathSample {
+fn path(millis: u64, step: u64) -> PathSample {
     let smoothed = Duration::from_millis(millis);
-    PathSample { connection: 1, smoothed, acks: look, sent: 2 * look, lost: 0, mtu: 1_452 }
+    PathSample { connection: 1, smoothed, acks: step, sent: 2 * step, lost: 0, mtu: 1_452 }
 }
 
-fn seen(path: Option<PathSample>, believed: Liveness) -> Seen {
+fn seen(path: Option<PathSample>, believed: Liveness) -> PeerSample {
     let point = Coordinate { position: [0; 3], height: 500, error_permille: 100 };
-    Seen { path, believed: Some(believed), point: Some(point), echo: None }
+    PeerSample { path, liveness: Some(believed), point: Some(point), echo: None }
 }
 
 /// Updates the core for `seconds` with members 1 to 4, whose round trips `round_trip` gives. Returns all
 /// reports.
-fn watch(netma: &mut Netma, from: u64, seconds: u64, round_trip: impl Fn(u128, u64) -> u64) -> Vec<Told> {
-    let mut said = Vec::new();
+fn watch(
+    netma: &mut Netma,
+    from: u64,
+    seconds: u64,
+    round_trip: impl Fn(u128, u64) -> u64,
+) -> Vec<NetmaOutput> {
+    let mut reports = Vec::new();
     for second in from..from + seconds {
         let all = (1..=4_u128)
             .map(|id| (MemberId(id), seen(Some(path(round_trip(id, second), second)), Liveness::Alive)))
             .collect();
-        let told = netma.look(BootTime(second * SECOND.0), &all);
-        if told.round_trips.is_some() || told.coordinate.is_some() {
-            said.push(told);
+        let output = netma.update(BootTime(second * SECOND.0), &all);
+        if output.round_trips.is_some() || output.coordinate.is_some() {
+            reports.push(output);
         }
     }
-    said
+    reports
 }
 
 #[test]
@@ -61,13 +66,13 @@ fn member_that_dies_is_down_and_no_round_trip_of_it_is_told() {
     let mut all: BTreeMap<_, _> =
         (1..=4_u128).map(|id| (MemberId(id), seen(Some(path(10, 21)), Liveness::Alive))).collect();
     all.insert(MemberId(2), seen(None, Liveness::Dead));
-    let told = netma.look(BootTime(21 * SECOND.0), &all);
+    let told = netma.update(BootTime(21 * SECOND.0), &all);
     let link = netma.link(MemberId(2)).unwrap();
     assert_eq!((link.state(), link.round_trip()), (LinkState::Down, None));
     let round_trips = told.round_trips.expect("that it is gone is news");
     assert!(round_trips.iter().all(|(member, _)| *member != MemberId(2)), "unknown, not near");
     all.insert(MemberId(2), seen(None, Liveness::Left));
-    netma.look(BootTime(22 * SECOND.0), &all);
+    netma.update(BootTime(22 * SECOND.0), &all);
     assert!(netma.link(MemberId(2)).is_none(), "who said good-bye is not down");
 }
 
@@ -80,7 +85,7 @@ fn member_that_is_new_is_told_of_at_once_and_what_has_changed_only_now_and_then(
         let way = if tenth < 20 { 10 } else { 90 };
         let all =
             (1..=links).map(|id| (MemberId(id), seen(Some(path(way, tenth + 1)), Liveness::Alive))).collect();
-        if let Some(list) = netma.look(BootTime(tenth * 100_000), &all).round_trips {
+        if let Some(list) = netma.update(BootTime(tenth * 100_000), &all).round_trips {
             told.push((tenth, list.len()));
         }
     }
@@ -91,13 +96,13 @@ fn member_that_is_new_is_told_of_at_once_and_what_has_changed_only_now_and_then(
 fn member_that_was_never_connected_has_no_link_and_one_that_is_not_kept_is_remembered_for_a_while() {
     let mut netma = Netma::new(1, BootTime(0));
     let only = |believed| BTreeMap::from([(MemberId(1), seen(None, believed))]);
-    netma.look(BootTime(0), &only(Liveness::Alive));
+    netma.update(BootTime(0), &only(Liveness::Alive));
     assert_eq!(netma.links().count(), 0);
     let connected = BTreeMap::from([(MemberId(1), seen(Some(path(5, 1)), Liveness::Alive))]);
-    netma.look(BootTime(SECOND.0), &connected);
-    netma.look(BootTime(2 * SECOND.0), &only(Liveness::Alive));
+    netma.update(BootTime(SECOND.0), &connected);
+    netma.update(BootTime(2 * SECOND.0), &only(Liveness::Alive));
     assert_eq!(netma.link(MemberId(1)).unwrap().state(), LinkState::Idle);
-    netma.look(BootTime(2_000 * SECOND.0), &only(Liveness::Alive));
+    netma.update(BootTime(2_000 * SECOND.0), &only(Liveness::Alive));
     assert_eq!(netma.links().count(), 0);
 }
 
@@ -113,7 +118,7 @@ fn point_is_told_the_more_seldom_the_more_links_it_goes_over_and_the_slower_the_
             let all = (1..=links)
                 .map(|id| (MemberId(id), seen(Some(path(way, second)), Liveness::Alive)))
                 .collect();
-            let told = netma.look(BootTime(second * SECOND.0), &all);
+            let told = netma.update(BootTime(second * SECOND.0), &all);
             words += u32::from(told.coordinate.is_some());
         }
         words
@@ -129,20 +134,20 @@ fn point_is_told_the_more_seldom_the_more_links_it_goes_over_and_the_slower_the_
 fn probes(links: u128, pace: Micros, seconds: u64, sure: bool) -> Vec<usize> {
     let mut netma = Netma::new(1, BootTime(0));
     netma.set_pace(pace);
-    let look = |second: u64| {
+    let step = |second: u64| {
         // The neighbours' coordinates either match the round trip or jump around.
         let height = if sure { 10_000 } else { 1_000_000 * u32::try_from(second % 7).unwrap() };
         let point = Coordinate { position: [0; 3], height, error_permille: 50 };
-        let seen = Seen {
+        let seen = PeerSample {
             path: Some(path(10, second)),
-            believed: Some(Liveness::Alive),
+            liveness: Some(Liveness::Alive),
             point: Some(point),
             echo: None,
         };
         let all = (1..=links).map(|id| (MemberId(id), seen)).collect();
-        netma.look(BootTime(second * SECOND.0), &all).probe.len()
+        netma.update(BootTime(second * SECOND.0), &all).probe.len()
     };
-    (0..seconds).map(look).collect()
+    (0..seconds).map(step).collect()
 }
 
 #[test]
@@ -182,11 +187,14 @@ fn points_after_a_busy_start(seed: u64) -> Vec<Option<Coordinate>> {
                 let echo = Micros(rng.u64(80..200) + late);
                 // No acknowledgements: only the handshake and the probes measure.
                 let path = PathSample { smoothed: Duration::from_micros(echo.0), ..path(0, 0) };
-                let seen =
-                    Seen { point: points[other], echo: Some(echo), ..seen(Some(path), Liveness::Alive) };
+                let seen = PeerSample {
+                    point: points[other],
+                    echo: Some(echo),
+                    ..seen(Some(path), Liveness::Alive)
+                };
                 all.insert(MemberId(other as u128), seen);
             }
-            points[at] = netma.look(BootTime(second * SECOND.0), &all).coordinate.or(points[at]);
+            points[at] = netma.update(BootTime(second * SECOND.0), &all).coordinate.or(points[at]);
         }
     }
     points

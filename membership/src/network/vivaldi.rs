@@ -34,9 +34,9 @@ const ROUND_TRIP_MIN_US: f64 = 20.0;
 
 /// Maximum number of rounds that the mean covers. At the start it covers only the later half of the rounds so
 /// far, because positions from before the first measurements are meaningless.
-const MEAN_LOOKS: f64 = 32.0;
+const MEAN_ROUNDS: f64 = 32.0;
 /// Minimum number of peers needed to detect outliers.
-const JURY_MIN: usize = 4;
+const OUTLIER_PEERS_MIN: usize = 4;
 /// A peer is an outlier if its misfit exceeds this multiple of the median, plus `FIT_SLACK_US`.
 const FIT_FACTOR: f64 = 8.0;
 /// Additional misfit that is tolerated before a peer is an outlier.
@@ -56,13 +56,13 @@ pub struct Vivaldi {
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Mean {
     values: [f64; DIMENSIONS + 2],
-    looks: f64,
+    rounds: f64,
 }
 
 impl Mean {
-    fn take(&mut self, values: [f64; DIMENSIONS + 2]) {
-        self.looks = (self.looks + 1.0).min(2.0 * MEAN_LOOKS);
-        let over = (self.looks / 2.0).max(1.0);
+    fn record(&mut self, values: [f64; DIMENSIONS + 2]) {
+        self.rounds = (self.rounds + 1.0).min(2.0 * MEAN_ROUNDS);
+        let over = (self.rounds / 2.0).max(1.0);
         for (mean, value) in self.values.iter_mut().zip(values) {
             *mean += (value - *mean) / over;
         }
@@ -77,7 +77,7 @@ impl Vivaldi {
             position: [0.0; DIMENSIONS],
             height: HEIGHT_MIN_US,
             error: ERROR_FIRST,
-            mean: Mean { values: [0.0, 0.0, 0.0, HEIGHT_MIN_US, ERROR_FIRST], looks: 0.0 },
+            mean: Mean { values: [0.0, 0.0, 0.0, HEIGHT_MIN_US, ERROR_FIRST], rounds: 0.0 },
             rng: fastrand::Rng::with_seed(seed),
         }
     }
@@ -106,7 +106,7 @@ impl Vivaldi {
         let mut sorted = misfits.clone();
         sorted.sort_by(f64::total_cmp);
         let most = match sorted.get(sorted.len().saturating_sub(1) / 2) {
-            Some(median) if all.len() >= JURY_MIN => FIT_FACTOR * median + FIT_SLACK_US,
+            Some(median) if all.len() >= OUTLIER_PEERS_MIN => FIT_FACTOR * median + FIT_SLACK_US,
             _ => f64::INFINITY,
         };
         misfits.iter().map(|misfit| *misfit <= most).collect()
@@ -123,7 +123,7 @@ impl Vivaldi {
     /// Ends a round of measurements and updates the mean.
     pub fn settle(&mut self) {
         let [x, y, z] = self.position;
-        self.mean.take([x, y, z, self.height, self.error]);
+        self.mean.record([x, y, z, self.height, self.error]);
     }
 
     /// Applies one measured round trip to a member whose published point is `other`. Returns `false`, without
@@ -160,12 +160,12 @@ impl Vivaldi {
             *axis += force * apart / plane;
         }
         self.height = (self.height + force * (self.height + their_height) / distance).max(HEIGHT_MIN_US);
-        self.fall_back();
+        self.apply_gravity();
         true
     }
 
     /// Moves the point slightly towards the origin, and clamps it to the bounds.
-    fn fall_back(&mut self) {
+    fn apply_gravity(&mut self) {
         let out = norm(&self.position);
         let pull = (out / GRAVITY_US).powi(2).min(out);
         let extent = f64::from(EXTENT_MAX_US);
@@ -218,13 +218,13 @@ mod tests {
         }
 
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-        fn round(&mut self, told: &dyn Fn(usize, &Vivaldi) -> Coordinate) {
+        fn round(&mut self, published: &dyn Fn(usize, &Vivaldi) -> Coordinate) {
             for at in 0..self.points.len() {
                 let samples: Vec<(Coordinate, Micros)> = self.neighbours[at]
                     .iter()
                     .map(|other| {
                         let round_trip = Micros(self.truth(at, *other).round() as u64);
-                        (told(*other, &self.points[*other]), round_trip)
+                        (published(*other, &self.points[*other]), round_trip)
                     })
                     .collect();
                 let fitting = self.points[at].fitting(&samples);

@@ -5,7 +5,7 @@ use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Edge, MEMBERS_MAX, OUTSIDERS_MAX, Outsider, Ring};
-use crate::{Liveness, MembershipOutput, Parting};
+use crate::{DisconnectReason, Liveness, MembershipOutput};
 
 /// The member with the lower id dials first; the other dials too if no connection arrives within this time.
 const DIAL_IN_TURN: Micros = Micros::from_secs(2);
@@ -20,11 +20,11 @@ const CONTACTS: usize = 8;
 
 impl Ring {
     /// Adds a discovered member of our cluster. Its life is not known yet.
-    pub(super) fn known(&mut self, identity: &Identity) {
+    pub(super) fn on_discovered(&mut self, identity: &Identity) {
         if self.is_ours(identity)
             && *identity != self.own
             && self.members.find(identity.id).is_none()
-            && self.members.known() < MEMBERS_MAX
+            && self.members.known_count() < MEMBERS_MAX
         {
             self.members.add(identity.id);
         }
@@ -41,12 +41,17 @@ impl Ring {
             for since in [&mut self.refuted, &mut self.accused, &mut self.unreachable] {
                 since.remove(&at);
             }
-            self.follow_view();
+            self.settle_view();
         }
         self.outsiders.remove(&member);
     }
 
-    pub(super) fn connected(&mut self, now: BootTime, identity: Identity, out: &mut Vec<MembershipOutput>) {
+    pub(super) fn on_connected(
+        &mut self,
+        now: BootTime,
+        identity: Identity,
+        out: &mut Vec<MembershipOutput>,
+    ) {
         let member = identity.id;
         if !self.is_ours(&identity) {
             if !self.outsiders.contains_key(&member) && self.outsiders.len() >= OUTSIDERS_MAX {
@@ -58,94 +63,94 @@ impl Ring {
                 edge: Edge::new(now),
             });
             outsider.edge = outsider.edge.renewed(now);
-            self.heard(now, member, out);
+            self.record_contact(now, member, out);
             return;
         }
-        self.known(&identity);
+        self.on_discovered(&identity);
         let dead = self.dead_lists();
         // Randomise the first ping. A starting member opens all its connections at once; if its eight
         // observers probed in step, they would detect its failure up to a period later.
-        let first = now + Micros(self.calm.rng.u64(0..=self.period().0));
+        let first = now + Micros(self.fast_path.rng.u64(0..=self.period().0));
         let Some(at) = self.members.find(member) else { return };
         self.edges.connect(at, member, now);
-        self.heard(now, member, out);
-        self.edges.get_mut(at, now).pulse.next_ping = first;
+        self.record_contact(now, member, out);
+        self.edges.get_mut(at, now).probe_state.next_ping = first;
         // Send our life, the dead members and the active votes; the peer does the same.
         let alive = Rumor::Alive { member: self.own.clone(), life: self.life };
-        out.push(MembershipOutput::Tell { to: member, rumor: alive });
+        out.push(MembershipOutput::SendRumor { to: member, rumor: alive });
         out.extend(
-            dead.into_iter().map(|list| MembershipOutput::Tell { to: member, rumor: Rumor::Dead(list) }),
+            dead.into_iter().map(|list| MembershipOutput::SendRumor { to: member, rumor: Rumor::Dead(list) }),
         );
-        let standing: Vec<Rumor> = self.standing_votes();
-        out.extend(standing.into_iter().map(|rumor| MembershipOutput::Tell { to: member, rumor }));
+        let standing: Vec<Rumor> = self.active_vote_rumors();
+        out.extend(standing.into_iter().map(|rumor| MembershipOutput::SendRumor { to: member, rumor }));
     }
 
     /// Sends the full lists of alive and dead members, which a member lacks when it has just started.
-    fn welcome(&self, member: MemberId, out: &mut Vec<MembershipOutput>) {
+    fn send_member_lists(&self, member: MemberId, out: &mut Vec<MembershipOutput>) {
         let living = self.living_lists().into_iter().map(Rumor::Living);
         let mut dead = self.dead_lists();
         if dead.is_empty() {
             dead.push(Vec::new());
         }
         for rumor in living.chain(dead.into_iter().map(Rumor::Dead)) {
-            out.push(MembershipOutput::Tell { to: member, rumor });
+            out.push(MembershipOutput::SendRumor { to: member, rumor });
         }
     }
 
     /// Returns the active votes, which a new neighbour may have missed.
-    fn standing_votes(&self) -> Vec<Rumor> {
-        let standing = self.votes.iter().filter(|(_, vote)| vote.stands).take(LIST_MAX);
+    fn active_vote_rumors(&self) -> Vec<Rumor> {
+        let standing = self.votes.iter().filter(|(_, vote)| vote.active).take(LIST_MAX);
         let rumors = standing.map(|(target, vote)| {
             let (observer, target) = (self.members.id(vote.observer), self.members.id(target));
-            Rumor::Vote { observer, target, life: vote.life, stands: true, number: vote.number }
+            Rumor::Vote { observer, target, life: vote.life, active: true, number: vote.number }
         });
         rumors.collect()
     }
 
-    pub(super) fn disconnected(
+    pub(super) fn on_disconnected(
         &mut self,
         now: BootTime,
         member: MemberId,
-        parting: Parting,
+        reason: DisconnectReason,
         out: &mut Vec<MembershipOutput>,
     ) {
         if let Some(outsider) = self.outsiders.get_mut(&member) {
             outsider.edge.connected = false;
-            if parting == Parting::Lost {
-                outsider.edge.pulse.awaiting.get_or_insert(now);
+            if reason == DisconnectReason::Lost {
+                outsider.edge.probe_state.awaiting.get_or_insert(now);
             }
-            if parting == Parting::Left && outsider.liveness != Liveness::Left {
+            if reason == DisconnectReason::Left && outsider.liveness != Liveness::Left {
                 outsider.liveness = Liveness::Left;
-                outsider.edge.pulse.awaiting = None;
+                outsider.edge.probe_state.awaiting = None;
                 let member = outsider.identity.clone();
                 out.push(MembershipOutput::Changed { member, liveness: Liveness::Left });
             }
             return;
         }
         let Some(at) = self.members.find(member) else { return };
-        let wanted = self.wants(at);
-        let edge = self.edges.sever(at, now);
+        let wanted = self.is_neighbour(at);
+        let edge = self.edges.disconnect(at, now);
         edge.next_dial = now;
-        match parting {
-            Parting::Left => {
+        match reason {
+            DisconnectReason::Left => {
                 let life = self.members.life(at);
-                self.leaves(now, at, life, out);
+                self.mark_left(now, at, life, out);
                 self.spread(&Rumor::Left { member, life }, None, out);
             }
             // Start the probe timeout; a successful redial cancels it.
-            Parting::Lost if wanted => drop(edge.pulse.awaiting.get_or_insert(now)),
-            Parting::Lost => {}
-            Parting::Unneeded => {
-                edge.pulse.awaiting = None;
+            DisconnectReason::Lost if wanted => drop(edge.probe_state.awaiting.get_or_insert(now)),
+            DisconnectReason::Lost => {}
+            DisconnectReason::Unneeded => {
+                edge.probe_state.awaiting = None;
                 // An end that still needs the connection redials, regardless of which id is lower.
                 edge.dials = 1;
             }
         }
     }
 
-    pub(super) fn dial_failed(&mut self, now: BootTime, member: MemberId) {
+    pub(super) fn on_dial_failed(&mut self, now: BootTime, member: MemberId) {
         let Some(at) = self.members.find(member) else { return };
-        let wanted = self.wants(at);
+        let wanted = self.is_neighbour(at);
         if self.edges.is_connected(at) {
             return;
         }
@@ -154,52 +159,52 @@ impl Ring {
         edge.next_dial = now + wait;
         edge.dials = edge.dials.saturating_add(1);
         if wanted {
-            edge.pulse.awaiting.get_or_insert(now);
+            edge.probe_state.awaiting.get_or_insert(now);
         }
     }
 
-    fn leaves(&mut self, now: BootTime, at: u32, life: Life, out: &mut Vec<MembershipOutput>) -> bool {
+    fn mark_left(&mut self, now: BootTime, at: u32, life: Life, out: &mut Vec<MembershipOutput>) -> bool {
         if life < self.members.life(at) || self.members.liveness(at) == Liveness::Left {
             return false;
         }
         self.members.set_life(at, life);
-        if self.edges.get(at).is_some_and(|edge| edge.pulse.awaiting.is_some()) {
-            self.edges.get_mut(at, now).pulse.awaiting = None;
+        if self.edges.get(at).is_some_and(|edge| edge.probe_state.awaiting.is_some()) {
+            self.edges.get_mut(at, now).probe_state.awaiting = None;
         }
         self.votes.clear(at);
-        self.reach = None;
-        self.set(now, at, Liveness::Left, out);
+        self.reachability = None;
+        self.set_liveness(now, at, Liveness::Left, out);
         true
     }
 
     /// Handles a rumor. New information is forwarded to every connected peer except the sender.
-    pub(super) fn hear(
+    pub(super) fn on_rumor(
         &mut self,
         now: BootTime,
         from: MemberId,
         rumor: &Rumor,
         out: &mut Vec<MembershipOutput>,
     ) {
-        let Some(teller) = self.peer(from) else { return };
+        let Some(sender) = self.peer(from) else { return };
         let news = match rumor {
-            Rumor::Vote { observer, target, life, stands, number } => {
-                self.count_vote(now, (*observer, *target), *life, *stands, *number, out)
+            Rumor::Vote { observer, target, life, active: stands, number } => {
+                self.on_vote(now, (*observer, *target), *life, *stands, *number, out)
             }
             Rumor::Alive { member, life } => {
                 if member.id == from {
-                    self.edges.get_mut(teller, now).told = Some(life.started);
+                    self.edges.get_mut(sender, now).peer_started = Some(life.started);
                 }
-                let before = self.members.life(teller).started;
-                let (news, _) = self.hear_of_life(now, from, (member, *life), teller, out);
+                let before = self.members.life(sender).started;
+                let (news, _) = self.on_alive(now, from, (member, *life), sender, out);
                 if member.id == from {
-                    let known = self.members.life(teller);
+                    let known = self.members.life(sender);
                     // Only a restarted member needs the lists; one that only refuted already has them.
                     if news && before != life.started {
-                        self.welcome(from, out);
+                        self.send_member_lists(from, out);
                     } else if known > *life {
                         // The peer's clock went backwards: send it its last known life to continue from.
                         let rumor = Rumor::Alive { member: member.clone(), life: known };
-                        out.push(MembershipOutput::Tell { to: from, rumor });
+                        out.push(MembershipOutput::SendRumor { to: from, rumor });
                     }
                 }
                 news
@@ -211,14 +216,14 @@ impl Ring {
                 false
             }
             Rumor::Left { member, life } => {
-                self.members.find(*member).is_some_and(|at| self.leaves(now, at, *life, out))
+                self.members.find(*member).is_some_and(|at| self.mark_left(now, at, *life, out))
             }
-            Rumor::Accused { member, life } => self.accuse(now, *member, *life, out),
+            Rumor::Accused { member, life } => self.on_accusation(now, *member, *life, out),
             Rumor::Living(list) => {
-                let mut at = teller;
+                let mut at = sender;
                 for (member, life) in list.iter().take(LIST_MAX) {
                     let news;
-                    (news, at) = self.hear_of_life(now, from, (member, *life), at, out);
+                    (news, at) = self.on_alive(now, from, (member, *life), at, out);
                     if news {
                         let alive = Rumor::Alive { member: member.clone(), life: *life };
                         self.spread(&alive, Some(from), out);
@@ -228,7 +233,7 @@ impl Ring {
             }
             Rumor::Dead(list) => {
                 for (member, life) in list.iter().take(LIST_MAX) {
-                    if self.accuse(now, *member, *life, out) {
+                    if self.on_accusation(now, *member, *life, out) {
                         let accused = Rumor::Accused { member: *member, life: *life };
                         self.spread(&accused, Some(from), out);
                     }
@@ -243,7 +248,7 @@ impl Ring {
 
     /// Handles a report by `from` that a member is alive. Returns `true` if it is new information, and the
     /// member's index. In a list, that index is usually the one after `before`.
-    fn hear_of_life(
+    fn on_alive(
         &mut self,
         now: BootTime,
         from: MemberId,
@@ -261,44 +266,44 @@ impl Ring {
             return (false, before);
         }
         let known = self.members.find_after(before, member.id).or_else(|| {
-            self.known(member);
+            self.on_discovered(member);
             self.members.find(member.id)
         });
         let Some(at) = known else { return (false, before) };
         if from != member.id {
-            self.outlive(now, at, life);
+            self.check_stale_connection(now, at, life);
         }
-        (self.lives(now, at, life, out), at)
+        (self.mark_alive(now, at, life, out), at)
     }
 
     /// Marks the connection as possibly stale when other members report that the peer restarted. A killed
     /// process does not close its connections, and timeouts on them must not count against its new life. The
     /// report may be wrong, so the connection is probed once more before it is closed.
-    fn outlive(&mut self, now: BootTime, at: u32, life: Life) {
+    fn check_stale_connection(&mut self, now: BootTime, at: u32, life: Life) {
         let leads_to_earlier =
-            |edge: &Edge| edge.connected && edge.told.is_some_and(|told| told < life.started);
-        if self.edges.get(at).is_some_and(|edge| leads_to_earlier(edge) && edge.outlived.is_none()) {
+            |edge: &Edge| edge.connected && edge.peer_started.is_some_and(|told| told < life.started);
+        if self.edges.get(at).is_some_and(|edge| leads_to_earlier(edge) && edge.stale_since.is_none()) {
             let edge = self.edges.get_mut(at, now);
-            edge.pulse.awaiting = Some(now);
-            edge.pulse.next_ping = now;
-            edge.outlived = Some(now);
+            edge.probe_state.awaiting = Some(now);
+            edge.probe_state.next_ping = now;
+            edge.stale_since = Some(now);
         }
     }
 
     /// Closes connections to earlier lives that did not answer the extra probe.
-    fn close_outlived(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+    fn close_stale_connections(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let patience = Micros(2 * self.config.retry.0);
         for (at, edge) in self.edges.iter_mut() {
-            if edge.connected && edge.outlived.is_some_and(|since| now.since(since) >= patience) {
-                edge.outlived = None;
-                out.push(MembershipOutput::Outlived(self.members.id(at)));
+            if edge.connected && edge.stale_since.is_some_and(|since| now.since(since) >= patience) {
+                edge.stale_since = None;
+                out.push(MembershipOutput::CloseStale(self.members.id(at)));
             }
         }
     }
 
     /// Handles a report that a member is dead, giving the member time to refute it. Returns `true` if it is
     /// new information.
-    fn accuse(
+    fn on_accusation(
         &mut self,
         now: BootTime,
         member: MemberId,
@@ -314,7 +319,7 @@ impl Ring {
         }
         let Some(at) = self.members.find(member) else { return false };
         let known = self.members.life(at);
-        if life >= known && self.members.lives(at) && !self.accused.contains_key(&at) {
+        if life >= known && self.members.is_living(at) && !self.accused.contains_key(&at) {
             self.accused.insert(at, now);
             return true;
         }
@@ -341,22 +346,22 @@ impl Ring {
     /// Returns a digest of the membership view: the alive and dead members with their lives. Equal views have
     /// equal digests.
     pub(super) fn view_digest(&self) -> u32 {
-        let sum = self.members.sum().wrapping_add(self.own_term);
+        let sum = self.members.sum().wrapping_add(self.own_hash);
         let [a, b, c, d, ..] = sum.to_le_bytes();
         u32::from_le_bytes([a, b, c, d])
     }
 
     /// Dials and drops connections to match the graph. Also redials dead members, or any member while cut
     /// off.
-    pub(super) fn keep_contact(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        self.close_outlived(now, out);
-        if self.is_view_at_rest(now) {
-            self.follow_view();
-            self.let_go(out);
+    pub(super) fn maintain_connections(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+        self.close_stale_connections(now, out);
+        if self.is_view_settled(now) {
+            self.settle_view();
+            self.drop_unneeded_connections(out);
         } else if self.is_graph_outgrown() {
             // Surplus connections are dropped only once the view is stable, because the graph changes with
             // every new member.
-            self.follow_graph();
+            self.rebuild_graph();
         }
         for at in self.due_dials(now) {
             self.dial(now, at, out);
@@ -375,12 +380,12 @@ impl Ring {
             let candidates = gone.filter(|at| self.edges.is_due(*at, now)).collect();
             self.dial_some(now, 1, candidates, out);
         }
-        self.swap_lists(now, out);
+        self.sync_member_lists(now, out);
     }
 
     /// Returns `true` if only dead members remain to be dialled.
-    pub(super) fn is_in_contact(&self) -> bool {
-        let mut neighbours = self.graph.near(self.me).iter();
+    pub(super) fn has_needed_connections(&self) -> bool {
+        let mut neighbours = self.graph.neighbours(self.me).iter();
         neighbours.all(|at| self.edges.is_connected(*at))
             && (self.members.unmet().is_empty() || self.edges.connected() >= CONTACTS)
     }
@@ -391,7 +396,7 @@ impl Ring {
         let mut due = Vec::new();
         let room = CONTACTS.saturating_sub(self.edges.connected());
         let is_due = |at: &u32| self.edges.is_due(*at, now);
-        let neighbours = self.graph.near(self.me).iter().copied();
+        let neighbours = self.graph.neighbours(self.me).iter().copied();
         if room == 0 || self.members.unmet().is_empty() {
             return neighbours.filter(is_due).collect();
         }
@@ -404,7 +409,7 @@ impl Ring {
     }
 
     /// Returns `true` if the view is stable, or has kept changing for too long, as in a rolling restart.
-    fn is_view_at_rest(&self, now: BootTime) -> bool {
+    fn is_view_settled(&self, now: BootTime) -> bool {
         let settle = self.config.settle;
         self.unsettled.is_some_and(|(first, last)| {
             now.since(last) >= settle || now.since(first) >= Micros(3 * settle.0)
@@ -420,14 +425,14 @@ impl Ring {
 
     /// Drops connections that are no longer in the graph. The peer does the same, or redials if its graph
     /// still has the edge.
-    fn let_go(&mut self, out: &mut Vec<MembershipOutput>) {
-        let neighbours = self.graph.near(self.me);
+    fn drop_unneeded_connections(&mut self, out: &mut Vec<MembershipOutput>) {
+        let neighbours = self.graph.neighbours(self.me);
         for (at, edge) in self.edges.iter_mut() {
             if neighbours.binary_search(&at).is_err() {
                 if edge.connected {
                     out.push(MembershipOutput::Drop(self.members.id(at)));
                 } else {
-                    edge.pulse.awaiting = None;
+                    edge.probe_state.awaiting = None;
                 }
             }
         }
@@ -459,16 +464,16 @@ impl Ring {
         out: &mut Vec<MembershipOutput>,
     ) {
         for _ in 0..count.min(candidates.len()) {
-            let at = candidates.swap_remove(self.calm.rng.usize(..candidates.len()));
+            let at = candidates.swap_remove(self.fast_path.rng.usize(..candidates.len()));
             self.dial_now(now, at, out);
         }
     }
 
-    fn swap_lists(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        let due = self.edges.iter_mut().filter_map(|(at, edge)| edge.swaps(now).then_some(at));
+    fn sync_member_lists(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+        let due = self.edges.iter_mut().filter_map(|(at, edge)| edge.poll_sync(now).then_some(at));
         let due: Vec<MemberId> = due.map(|at| self.members.id(at)).collect();
         for member in due {
-            self.welcome(member, out);
+            self.send_member_lists(member, out);
         }
     }
 }

@@ -6,123 +6,123 @@ use std::collections::BTreeMap;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::pulse::Pulse;
+use super::probe_state::ProbeState;
 
 /// Up to this many connections, a linear search is fastest.
 const FEW: usize = 32;
-/// Upper bound of [`Edge::deceived`].
-const DECEIVED_MAX: u32 = 2;
+/// Upper bound of [`Edge::false_alarms`].
+const FALSE_ALARMS_MAX: u32 = 2;
 /// Time without a false alarm after which an edge's count is decremented.
-const TRUSTED_AFTER: Micros = Micros::from_secs(30);
+const FALSE_ALARM_DECAY: Micros = Micros::from_secs(30);
 /// Member lists are exchanged once views have differed for this long. The delay doubles after each exchange
 /// that leaves them different, at most `SYNCS_MAX` times, because under heavy churn the lists are outdated on
 /// arrival.
 const DIFFERS_FOR: Micros = Micros::from_millis(250);
-const SWAPS_MAX: u32 = 5;
+const SYNCS_MAX: u32 = 5;
 
 /// An established or desired connection.
 #[derive(Debug, Clone)]
 pub(super) struct Edge {
     pub(super) connected: bool,
     /// Start time of the life that the peer announced over this connection.
-    pub(super) told: Option<u64>,
+    pub(super) peer_started: Option<u64>,
     /// Time since which reports from other members suggest that this connection leads to an earlier life.
-    pub(super) outlived: Option<BootTime>,
-    pub(super) pulse: Pulse,
+    pub(super) stale_since: Option<BootTime>,
+    pub(super) probe_state: ProbeState,
     pub(super) next_dial: BootTime,
     pub(super) dials: u32,
     /// Time since which the peer's view has differed from ours, or time of the last list exchange.
-    pub(super) differs: Option<BootTime>,
+    pub(super) differs_since: Option<BootTime>,
     /// Number of list exchanges since the views were last equal.
-    pub(super) swaps: u32,
+    pub(super) syncs: u32,
     /// Number of recent false alarms on this edge. Each doubles its probe timeout.
-    deceived: u32,
+    false_alarms: u32,
     /// Time at which `false_alarms` is next decremented.
-    trusted: BootTime,
+    next_decay: BootTime,
 }
 
 impl Edge {
     pub(super) fn new(now: BootTime) -> Self {
         Self {
             connected: false,
-            told: None,
-            outlived: None,
-            pulse: Pulse::new(now),
+            peer_started: None,
+            stale_since: None,
+            probe_state: ProbeState::new(now),
             next_dial: now,
             dials: 0,
-            differs: None,
-            swaps: 0,
-            deceived: 0,
-            trusted: now,
+            differs_since: None,
+            syncs: 0,
+            false_alarms: 0,
+            next_decay: now,
         }
     }
 
     /// Returns the state for a newly established connection, keeping the back-off counters.
     pub(super) fn renewed(&self, now: BootTime) -> Self {
-        let Self { swaps, deceived, trusted, .. } = *self;
-        Self { connected: true, swaps, deceived, trusted, ..Self::new(now) }
+        let Self { syncs: swaps, false_alarms: deceived, next_decay: trusted, .. } = *self;
+        Self { connected: true, syncs: swaps, false_alarms: deceived, next_decay: trusted, ..Self::new(now) }
     }
 
     /// Returns `true` if a reply is overdue by `window`, doubled for each recent false alarm.
     pub(super) fn is_silent(&self, now: BootTime, window: Micros) -> bool {
-        self.pulse.awaiting.is_some_and(|since| now.since(since).0 >= window.0 << self.deceived)
+        self.probe_state.awaiting.is_some_and(|since| now.since(since).0 >= window.0 << self.false_alarms)
     }
 
     /// Returns the time of the next list exchange, if the views differ.
-    fn next_swap(&self) -> Option<BootTime> {
-        self.differs.map(|since| since + Micros(DIFFERS_FOR.0 << self.swaps))
+    fn next_sync(&self) -> Option<BootTime> {
+        self.differs_since.map(|since| since + Micros(DIFFERS_FOR.0 << self.syncs))
     }
 
     /// Returns `true` if a list exchange is due, and backs off the next one.
-    pub(super) fn swaps(&mut self, now: BootTime) -> bool {
-        let due = self.connected && self.next_swap().is_some_and(|at| at <= now);
+    pub(super) fn poll_sync(&mut self, now: BootTime) -> bool {
+        let due = self.connected && self.next_sync().is_some_and(|at| at <= now);
         if due {
-            self.differs = Some(now);
-            self.swaps = (self.swaps + 1).min(SWAPS_MAX);
+            self.differs_since = Some(now);
+            self.syncs = (self.syncs + 1).min(SYNCS_MAX);
         }
         due
     }
 
     /// Returns the next time at which this edge needs attention if nothing arrives.
-    pub(super) fn next_look(&self, now: BootTime, window: Micros) -> BootTime {
-        let look = self.pulse.next_look(now, Micros(window.0 << self.deceived));
-        self.next_swap().map_or(look, |swap| swap.min(look))
+    pub(super) fn next_deadline(&self, now: BootTime, window: Micros) -> BootTime {
+        let look = self.probe_state.next_deadline(now, Micros(window.0 << self.false_alarms));
+        self.next_sync().map_or(look, |swap| swap.min(look))
     }
 
     /// Returns `true` if no timer affects this edge as long as pings are answered.
     pub(super) fn is_steady(&self) -> bool {
-        self.connected && self.deceived == 0 && self.outlived.is_none() && self.differs.is_none()
+        self.connected && self.false_alarms == 0 && self.stale_since.is_none() && self.differs_since.is_none()
     }
 
     /// Records a false alarm: the edge timed out although the peer was alive.
-    pub(super) fn deceives(&mut self, now: BootTime) {
-        self.deceived = (self.deceived + 1).min(DECEIVED_MAX);
-        self.trusted = now + TRUSTED_AFTER;
+    pub(super) fn record_false_alarm(&mut self, now: BootTime) {
+        self.false_alarms = (self.false_alarms + 1).min(FALSE_ALARMS_MAX);
+        self.next_decay = now + FALSE_ALARM_DECAY;
     }
 
-    pub(super) fn forgive(&mut self, now: BootTime) {
-        if self.deceived > 0 && now >= self.trusted {
-            self.deceived -= 1;
-            self.trusted = now + TRUSTED_AFTER;
+    pub(super) fn decay_false_alarms(&mut self, now: BootTime) {
+        if self.false_alarms > 0 && now >= self.next_decay {
+            self.false_alarms -= 1;
+            self.next_decay = now + FALSE_ALARM_DECAY;
         }
     }
 
     /// Schedules a probe now instead of at the next period.
-    pub(super) fn check(&mut self, now: BootTime) {
-        if self.connected && self.pulse.awaiting.is_none() {
-            self.pulse.awaiting = Some(now);
-            self.pulse.next_ping = now;
+    pub(super) fn probe_now(&mut self, now: BootTime) {
+        if self.connected && self.probe_state.awaiting.is_none() {
+            self.probe_state.awaiting = Some(now);
+            self.probe_state.next_ping = now;
         }
     }
 
     /// Returns `true` if no timer affects this edge.
-    fn rests(&self) -> bool {
-        !self.connected && self.pulse.awaiting.is_none() && self.deceived == 0
+    fn is_idle(&self) -> bool {
+        !self.connected && self.probe_state.awaiting.is_none() && self.false_alarms == 0
     }
 
     /// Returns `true` if the edge is equivalent to a new one and need not be stored.
     fn is_blank(&self, now: BootTime) -> bool {
-        self.rests() && self.dials == 0 && self.swaps == 0 && self.next_dial <= now
+        self.is_idle() && self.dials == 0 && self.syncs == 0 && self.next_dial <= now
     }
 }
 
@@ -132,7 +132,7 @@ pub(super) struct Edges {
     /// Edges that must be checked on each tick.
     active: BTreeMap<u32, Edge>,
     /// Idle edges that still hold back-off state.
-    resting: BTreeMap<u32, Edge>,
+    idle: BTreeMap<u32, Edge>,
     connected: Vec<(MemberId, u32)>,
 }
 
@@ -149,13 +149,13 @@ impl Edges {
     }
 
     pub(super) fn get(&self, at: u32) -> Option<&Edge> {
-        self.active.get(&at).or_else(|| self.resting.get(&at))
+        self.active.get(&at).or_else(|| self.idle.get(&at))
     }
 
-    /// Returns the edge for modification, making it active. Only [`Self::connect`] and [`Self::sever`] may
-    /// change `connected`.
+    /// Returns the edge for modification, making it active. Only [`Self::connect`] and [`Self::disconnect`]
+    /// may change `connected`.
     pub(super) fn get_mut(&mut self, at: u32, now: BootTime) -> &mut Edge {
-        let resting = &mut self.resting;
+        let resting = &mut self.idle;
         let found = || resting.remove(&at).unwrap_or_else(|| Edge::new(now));
         self.active.entry(at).or_insert_with(found)
     }
@@ -179,7 +179,7 @@ impl Edges {
     }
 
     /// Marks the edge as disconnected.
-    pub(super) fn sever(&mut self, at: u32, now: BootTime) -> &mut Edge {
+    pub(super) fn disconnect(&mut self, at: u32, now: BootTime) -> &mut Edge {
         self.connected.retain(|(_, connected)| *connected != at);
         let edge = self.get_mut(at, now);
         edge.connected = false;
@@ -189,7 +189,7 @@ impl Edges {
     pub(super) fn remove(&mut self, at: u32) {
         self.connected.retain(|(_, connected)| *connected != at);
         self.active.remove(&at);
-        self.resting.remove(&at);
+        self.idle.remove(&at);
     }
 
     /// Iterates over the active edges.
@@ -202,16 +202,16 @@ impl Edges {
     }
 
     /// Moves idle edges out of the active set, so that ticks skip them.
-    pub(super) fn put_to_rest(&mut self, now: BootTime) {
+    pub(super) fn deactivate_idle(&mut self, now: BootTime) {
         if self.active.len() == self.connected.len() {
             return;
         }
-        let resting = &mut self.resting;
+        let resting = &mut self.idle;
         self.active.retain(|at, edge| {
-            if edge.rests() && !edge.is_blank(now) {
+            if edge.is_idle() && !edge.is_blank(now) {
                 resting.insert(*at, edge.clone());
             }
-            !edge.rests()
+            !edge.is_idle()
         });
     }
 }

@@ -8,9 +8,9 @@
 use codeco_protocol::units::{BootTime, Micros};
 
 /// Maximum multiplier. Timeouts are scaled by the multiplier plus one.
-const STRAIN_MAX: u64 = 7;
+const MULTIPLIER_MAX: u64 = 7;
 /// Initial multiplier: a process is busy right after it starts.
-const STRAIN_FIRST: u64 = 3;
+const MULTIPLIER_INITIAL: u64 = 3;
 /// Minimum time between increments of the multiplier.
 const GROWS_EVERY: Micros = Micros::from_millis(500);
 /// Time without a sign of overload after which the multiplier is decremented.
@@ -18,47 +18,47 @@ const FALLS_AFTER: Micros = Micros::from_secs(2);
 
 /// The local health multiplier of this member.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Health {
-    strain: u64,
-    grown: BootTime,
-    falls: BootTime,
+pub(super) struct LocalHealth {
+    multiplier: u64,
+    last_increase: BootTime,
+    next_decrease: BootTime,
 }
 
-impl Health {
+impl LocalHealth {
     pub(super) fn new(now: BootTime) -> Self {
-        Self { strain: STRAIN_FIRST, grown: now, falls: now + FALLS_AFTER }
+        Self { multiplier: MULTIPLIER_INITIAL, last_increase: now, next_decrease: now + FALLS_AFTER }
     }
 
     /// Records evidence that this member, rather than a peer, is slow.
-    pub(super) fn suffers(&mut self, now: BootTime) {
-        self.falls = now + FALLS_AFTER;
-        if now.since(self.grown) >= GROWS_EVERY {
-            self.grown = now;
-            self.strain = (self.strain + 1).min(STRAIN_MAX);
+    pub(super) fn record_slowness(&mut self, now: BootTime) {
+        self.next_decrease = now + FALLS_AFTER;
+        if now.since(self.last_increase) >= GROWS_EVERY {
+            self.last_increase = now;
+            self.multiplier = (self.multiplier + 1).min(MULTIPLIER_MAX);
         }
     }
 
     /// Decrements the multiplier for the time that has passed.
-    pub(super) fn recovers(&mut self, now: BootTime) {
-        while self.strain > 0 && now >= self.falls {
-            self.strain -= 1;
-            self.falls = self.falls + FALLS_AFTER;
+    pub(super) fn decay(&mut self, now: BootTime) {
+        while self.multiplier > 0 && now >= self.next_decrease {
+            self.multiplier -= 1;
+            self.next_decrease = self.next_decrease + FALLS_AFTER;
         }
     }
 
     /// Returns the time of the next decrement.
     pub(super) fn next_change(&self) -> Option<BootTime> {
-        (self.strain > 0).then_some(self.falls)
+        (self.multiplier > 0).then_some(self.next_decrease)
     }
 
     /// Returns `true` if the multiplier is above its initial value.
-    pub(super) fn is_strained(&self) -> bool {
-        self.strain > STRAIN_FIRST
+    pub(super) fn is_degraded(&self) -> bool {
+        self.multiplier > MULTIPLIER_INITIAL
     }
 
     /// Scales a timeout by the multiplier plus one.
-    pub(super) fn stretched(&self, span: Micros) -> Micros {
-        Micros(span.0.saturating_mul(self.strain + 1))
+    pub(super) fn scale(&self, span: Micros) -> Micros {
+        Micros(span.0.saturating_mul(self.multiplier + 1))
     }
 }
 
@@ -73,24 +73,24 @@ mod tests {
     #[test]
     fn health_waits_longer_with_each_sign_of_strain_within_bounds_and_recovers() {
         let second = Micros::from_secs(1);
-        let mut health = Health::new(at(0));
-        assert_eq!(health.stretched(second), Micros::from_secs(4), "it has just started");
-        assert!(!health.is_strained());
-        health.recovers(at(5_999));
-        assert_eq!(health.stretched(second), Micros::from_secs(2));
-        health.recovers(at(6_000));
-        assert_eq!(health.stretched(second), second);
+        let mut health = LocalHealth::new(at(0));
+        assert_eq!(health.scale(second), Micros::from_secs(4), "it has just started");
+        assert!(!health.is_degraded());
+        health.decay(at(5_999));
+        assert_eq!(health.scale(second), Micros::from_secs(2));
+        health.decay(at(6_000));
+        assert_eq!(health.scale(second), second);
         for millis in (7_000..7_500).step_by(10) {
-            health.suffers(at(millis));
+            health.record_slowness(at(millis));
         }
-        assert_eq!(health.stretched(second), Micros::from_secs(2), "many signs at once are one");
+        assert_eq!(health.scale(second), Micros::from_secs(2), "many signs at once are one");
         for millis in (8_000..60_000).step_by(100) {
-            health.suffers(at(millis));
-            health.recovers(at(millis));
+            health.record_slowness(at(millis));
+            health.decay(at(millis));
         }
-        assert_eq!(health.stretched(second), Micros::from_secs(8));
-        assert!(health.is_strained());
-        health.recovers(at(80_000));
-        assert_eq!(health.stretched(second), second);
+        assert_eq!(health.scale(second), Micros::from_secs(8));
+        assert!(health.is_degraded());
+        health.decay(at(80_000));
+        assert_eq!(health.scale(second), second);
     }
 }

@@ -8,7 +8,7 @@ use codeco_protocol::gossip::Life;
 use codeco_protocol::ids::MemberId;
 
 use super::graph::{halves, mix};
-use super::roster::{Bits, Roster};
+use super::roster::{BitSet, Roster};
 use crate::Liveness;
 
 /// One member.
@@ -20,7 +20,7 @@ struct Entry {
     liveness: Option<Liveness>,
 }
 
-const NOBODY: Entry = Entry { started: 0, refutations: 0, liveness: None };
+const VACANT: Entry = Entry { started: 0, refutations: 0, liveness: None };
 /// A member counts as departed until its life is reported: an unknown member is never alive.
 const UNMET: Entry = Entry { started: 0, refutations: 0, liveness: Some(Liveness::Left) };
 
@@ -32,7 +32,7 @@ pub(super) struct Members {
     known: usize,
     vacant: Vec<u32>,
     /// Members that are alive or suspect, including this one.
-    living: Bits,
+    living: BitSet,
     living_count: usize,
     suspects: BTreeSet<u32>,
     dead: BTreeSet<u32>,
@@ -46,7 +46,7 @@ pub(super) fn counts_as_living(liveness: Liveness) -> bool {
 }
 
 /// Returns one member's contribution to the view digest.
-pub(super) fn term(member: MemberId, life: Life, dead: bool) -> u64 {
+pub(super) fn member_hash(member: MemberId, life: Life, dead: bool) -> u64 {
     let [high, low] = halves(member);
     let lived = mix(life.started ^ (u64::from(life.refutations) << 1) ^ u64::from(dead));
     mix(high ^ mix(low ^ lived))
@@ -55,26 +55,26 @@ pub(super) fn term(member: MemberId, life: Life, dead: bool) -> u64 {
 impl Members {
     /// Creates a list that contains only this member, at index 0.
     pub(super) fn alone(own: MemberId) -> Self {
-        Self::nobody(Arc::new(Roster::new(vec![own])), 0)
+        Self::empty(Arc::new(Roster::new(vec![own])), 0)
     }
 
     /// Creates a list of all members of `roster`, with unknown lives. `me` is this member's index.
     pub(super) fn all(roster: Arc<Roster>, me: u32) -> Self {
-        let mut members = Self::nobody(roster, me);
+        let mut members = Self::empty(roster, me);
         members.entries.fill(UNMET);
-        members.entries[me as usize] = NOBODY;
+        members.entries[me as usize] = VACANT;
         members.known = members.entries.len() - 1;
         members.unmet = (0..).take(members.entries.len()).filter(|at| *at != me).collect();
         members
     }
 
-    fn nobody(roster: Arc<Roster>, me: u32) -> Self {
+    fn empty(roster: Arc<Roster>, me: u32) -> Self {
         let len = roster.len();
-        let mut living = Bits::with_room(len);
-        living.put(me as usize, true);
+        let mut living = BitSet::with_capacity(len);
+        living.set(me as usize, true);
         Self {
             roster,
-            entries: vec![NOBODY; len],
+            entries: vec![VACANT; len],
             known: 0,
             vacant: Vec::new(),
             living,
@@ -91,7 +91,7 @@ impl Members {
     }
 
     /// Returns the number of other members known.
-    pub(super) fn known(&self) -> usize {
+    pub(super) fn known_count(&self) -> usize {
         self.known
     }
 
@@ -121,8 +121,8 @@ impl Members {
     }
 
     /// Returns `true` if the member is alive or suspect.
-    pub(super) fn lives(&self, at: u32) -> bool {
-        self.living.holds(at as usize)
+    pub(super) fn is_living(&self, at: u32) -> bool {
+        self.living.contains(at as usize)
     }
 
     /// Iterates over the other members and their liveness.
@@ -131,7 +131,7 @@ impl Members {
         entries.filter_map(|(at, entry)| entry.liveness.map(|liveness| (at, liveness)))
     }
 
-    pub(super) fn living(&self) -> &Bits {
+    pub(super) fn living(&self) -> &BitSet {
         &self.living
     }
 
@@ -152,7 +152,7 @@ impl Members {
         &self.unmet
     }
 
-    /// Returns the sum of [`term`] over the other members.
+    /// Returns the sum of [`member_hash`] over the other members.
     pub(super) fn sum(&self) -> u64 {
         self.sum
     }
@@ -165,7 +165,7 @@ impl Members {
             Some(at)
         });
         let at = at.unwrap_or_else(|| {
-            self.entries.push(NOBODY);
+            self.entries.push(VACANT);
             Arc::make_mut(&mut self.roster).add(id)
         });
         self.vacant.retain(|vacant| *vacant != at);
@@ -176,7 +176,7 @@ impl Members {
 
     /// Removes a member and frees its index.
     pub(super) fn remove(&mut self, at: u32) {
-        self.change(at, NOBODY);
+        self.change(at, VACANT);
         self.vacant.push(at);
         self.known -= 1;
     }
@@ -190,22 +190,22 @@ impl Members {
         self.change(at, Entry { liveness: Some(liveness), ..self.entries[at as usize] });
     }
 
-    fn term_of(&self, at: u32, entry: Entry) -> u64 {
+    fn entry_hash(&self, at: u32, entry: Entry) -> u64 {
         let life = Life { started: entry.started, refutations: entry.refutations };
         match entry.liveness {
             None | Some(Liveness::Left) => 0,
-            Some(liveness) => term(self.id(at), life, liveness == Liveness::Dead),
+            Some(liveness) => member_hash(self.id(at), life, liveness == Liveness::Dead),
         }
     }
 
     fn change(&mut self, at: u32, after: Entry) {
         let before = std::mem::replace(&mut self.entries[at as usize], after);
-        let (was, is) = (self.term_of(at, before), self.term_of(at, after));
+        let (was, is) = (self.entry_hash(at, before), self.entry_hash(at, after));
         self.sum = self.sum.wrapping_sub(was).wrapping_add(is);
         let lived = before.liveness.is_some_and(counts_as_living);
         let lives = after.liveness.is_some_and(counts_as_living);
         if lived != lives {
-            self.living.put(at as usize, lives);
+            self.living.set(at as usize, lives);
             self.living_count = self.living_count + usize::from(lives) - usize::from(lived);
         }
         let of = |set: &mut BTreeSet<u32>, was: bool, is: bool| match (was, is) {
@@ -260,9 +260,9 @@ mod tests {
             let unmet =
                 members.iter().filter(|(at, _)| members.life(*at) == Life::default()).map(|(at, _)| at);
             assert_eq!(*members.unmet(), unmet.collect::<BTreeSet<u32>>());
-            assert_eq!(members.known(), members.iter().count());
+            assert_eq!(members.known_count(), members.iter().count());
             let sum = members.iter().filter(|(_, l)| *l != Liveness::Left).fold(0_u64, |sum, (at, l)| {
-                sum.wrapping_add(term(members.id(at), members.life(at), l == Liveness::Dead))
+                sum.wrapping_add(member_hash(members.id(at), members.life(at), l == Liveness::Dead))
             });
             assert_eq!(members.sum(), sum);
             assert!(members.iter().all(|(at, _)| members.find(members.id(at)) == Some(at)));

@@ -24,31 +24,31 @@
 //! Hubs and members of other clusters are *outsiders*. Each member connected to one monitors it
 //! independently.
 
-mod calm;
 mod contact;
 mod edge;
-mod edges;
+mod fast_path;
 mod graph;
 mod health;
 mod members;
-mod pulse;
+mod probe_state;
+mod probing;
 mod roster;
-mod verdicts;
+mod suspicion;
 mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::{Liveness, MembershipInput, MembershipOutput};
-use calm::{Calm, Terms};
 use codeco_protocol::gossip::{Life, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 use edge::{Edge, Edges};
-use graph::{Graph, Reach};
-use health::Health;
-use members::{Members, counts_as_living, term};
-pub use roster::Shared;
+use fast_path::{FastPath, FastPathParams};
+use graph::{Graph, Reachability};
+use health::LocalHealth;
+use members::{Members, counts_as_living, member_hash};
+pub use roster::SharedTopology;
 use votes::Votes;
 
 /// Maximum number of members in a cluster. Each costs every other member about 100 bytes: 16 for its entry,
@@ -116,7 +116,7 @@ impl RingConfig {
 /// Our own vote on a neighbour.
 #[derive(Debug, Clone, Copy, Default)]
 struct OwnVote {
-    stands: bool,
+    active: bool,
     number: u64,
     /// Earliest time of the next vote, and the current back-off.
     next: BootTime,
@@ -161,21 +161,21 @@ pub struct Ring {
     unreachable: BTreeMap<u32, BootTime>,
     /// The graph over the members that were alive or suspect when the view last settled.
     graph: Arc<Graph>,
-    shared: Option<Arc<Shared>>,
+    shared: Option<Arc<SharedTopology>>,
     /// Members of the graph that are dead or have left.
     absent: BTreeSet<u32>,
     /// Cached reachability from this member; `None` after a change.
-    reach: Option<Reach>,
+    reachability: Option<Reachability>,
     /// Times of the first and last view change since the graph was rebuilt.
     unsettled: Option<(BootTime, BootTime)>,
     cut_off: Option<BootTime>,
     /// This member's contribution to [`Ring::view_digest`].
-    own_term: u64,
+    own_hash: u64,
     next_revive: BootTime,
-    health: Health,
+    health: LocalHealth,
     /// Earliest time at which all edges may be probed at once again.
     next_check: BootTime,
-    calm: Calm,
+    fast_path: FastPath,
 }
 
 impl Ring {
@@ -187,8 +187,8 @@ impl Ring {
         Self::with_members(config, own, started, seed, now, (members, 0, None))
     }
 
-    /// Creates a ring that knows all members of `shared`, as if by [`MembershipInput::Known`], and shares the
-    /// roster and graphs with other rings. Returns `None` if `own` is not one of those members.
+    /// Creates a ring that knows all members of `shared`, as if by [`MembershipInput::Discovered`], and
+    /// shares the roster and graphs with other rings. Returns `None` if `own` is not one of those members.
     #[must_use]
     pub fn sharing(
         config: RingConfig,
@@ -196,7 +196,7 @@ impl Ring {
         started: u64,
         seed: u64,
         now: BootTime,
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedTopology>,
     ) -> Option<Self> {
         let me = shared.roster.find(own.id)?;
         let members = Members::all(Arc::clone(&shared.roster), me);
@@ -210,13 +210,13 @@ impl Ring {
         started: u64,
         seed: u64,
         now: BootTime,
-        (members, me, shared): (Members, u32, Option<Arc<Shared>>),
+        (members, me, shared): (Members, u32, Option<Arc<SharedTopology>>),
     ) -> Self {
         let graph = Graph::over(members.roster(), members.living(), config.rings, config.mesh_max);
         let life = Life { started, refutations: 0 };
         Self {
             config,
-            own_term: term(own.id, life, false),
+            own_hash: member_hash(own.id, life, false),
             own,
             life,
             members,
@@ -232,107 +232,107 @@ impl Ring {
             graph: Arc::new(graph),
             shared,
             absent: BTreeSet::new(),
-            reach: None,
+            reachability: None,
             unsettled: None,
             cut_off: None,
             next_revive: now,
-            health: Health::new(now),
+            health: LocalHealth::new(now),
             next_check: now,
-            calm: Calm::new(fastrand::Rng::with_seed(seed), now),
+            fast_path: FastPath::new(fastrand::Rng::with_seed(seed), now),
         }
     }
 
     /// Marks all known members as alive in `life`, and rebuilds the graph.
-    pub fn believe_all(&mut self, life: Life) {
-        self.rouse();
+    pub fn assume_all_alive(&mut self, life: Life) {
+        self.exit_fast_path();
         for at in self.members.iter().map(|(at, _)| at).collect::<Vec<u32>>() {
             self.members.set_life(at, life);
             self.members.set_liveness(at, Liveness::Alive);
         }
-        self.follow_view();
+        self.settle_view();
     }
 
     /// Feeds one input; outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: MembershipInput, out: &mut Vec<MembershipOutput>) {
         let is_all = match input {
-            MembershipInput::Tick => self.calm.tick(now, out),
-            MembershipInput::Probe { from, probe } => self.calm.probed(now, from, probe, out),
+            MembershipInput::Tick => self.fast_path.tick(now, out),
+            MembershipInput::Probe { from, probe } => self.fast_path.on_probe(now, from, probe, out),
             _ => false,
         };
         if is_all {
             return;
         }
-        self.rouse();
+        self.exit_fast_path();
         match input {
-            MembershipInput::Known(identity) => self.known(&identity),
-            MembershipInput::Connected(identity) => self.connected(now, identity, out),
-            MembershipInput::Disconnected { member, parting } => {
-                self.disconnected(now, member, parting, out);
+            MembershipInput::Discovered(identity) => self.on_discovered(&identity),
+            MembershipInput::Connected(identity) => self.on_connected(now, identity, out),
+            MembershipInput::Disconnected { member, reason: parting } => {
+                self.on_disconnected(now, member, parting, out);
             }
-            MembershipInput::DialFailed(member) => self.dial_failed(now, member),
-            MembershipInput::Probe { from, probe } => self.probed(now, from, probe, out),
-            MembershipInput::Rumor { from, rumor } => self.hear(now, from, &rumor, out),
+            MembershipInput::DialFailed(member) => self.on_dial_failed(now, member),
+            MembershipInput::Probe { from, probe } => self.on_probe(now, from, probe, out),
+            MembershipInput::Rumor { from, rumor } => self.on_rumor(now, from, &rumor, out),
             MembershipInput::Forget(member) => self.forget(member),
             MembershipInput::Tick => self.tick(now, out),
         }
     }
 
     fn tick(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        let late = now.since(self.calm.last_tick) > self.config.late;
-        self.calm.last_tick = now;
-        self.health.recovers(now);
+        let late = now.since(self.fast_path.last_tick) > self.config.late;
+        self.fast_path.last_tick = now;
+        self.health.decay(now);
         if late {
-            self.health.suffers(now);
+            self.health.record_slowness(now);
         }
-        self.edges.put_to_rest(now);
+        self.edges.deactivate_idle(now);
         let peers = self.edges.iter_mut().map(|(_, edge)| edge);
         for edge in peers.chain(self.outsiders.values_mut().map(|outsider| &mut outsider.edge)) {
-            if late && edge.pulse.awaiting.is_some() {
+            if late && edge.probe_state.awaiting.is_some() {
                 // This process was stalled and may have missed replies, so restart the probe timeout.
-                edge.pulse.awaiting = Some(now);
+                edge.probe_state.awaiting = Some(now);
             }
-            edge.forgive(now);
+            edge.decay_false_alarms(now);
         }
         self.probe(now, out);
-        self.judge_isolation(now, out);
-        self.judge_outsiders(now, out);
+        self.detect_isolation(now, out);
+        self.update_outsiders(now, out);
         if self.cut_off.is_none() {
             self.cast_votes(now, out);
-            self.reach_verdicts(now, out);
+            self.declare_deaths(now, out);
         }
-        self.keep_contact(now, out);
-        if self.is_calm() {
-            self.settle();
+        self.maintain_connections(now, out);
+        if self.is_steady() {
+            self.enter_fast_path();
         }
     }
 
-    /// Hands probing over to [`Calm`].
-    fn settle(&mut self) {
-        let terms = self.terms();
-        let peers = self.edges.iter().map(|(at, edge)| (self.members.id(at), edge.pulse));
+    /// Hands probing over to [`FastPath`].
+    fn enter_fast_path(&mut self) {
+        let terms = self.fast_path_params();
+        let peers = self.edges.iter().map(|(at, edge)| (self.members.id(at), edge.probe_state));
         let outsiders = self.outsiders.iter().filter(|(_, outsider)| outsider.edge.connected);
-        let outsiders = outsiders.map(|(id, outsider)| (*id, outsider.edge.pulse));
-        self.calm.settle(terms, peers, outsiders);
+        let outsiders = outsiders.map(|(id, outsider)| (*id, outsider.edge.probe_state));
+        self.fast_path.enter(terms, peers, outsiders);
     }
 
     /// Leaves the fast path and copies its probe state back to the edges.
-    fn rouse(&mut self) {
+    fn exit_fast_path(&mut self) {
         let peers = self.edges.iter_mut().map(|(_, edge)| edge);
         let outsiders = self.outsiders.values_mut().map(|outsider| &mut outsider.edge);
         let edges = peers.chain(outsiders.filter(|edge| edge.connected));
-        for (pulse, edge) in self.calm.rouse().zip(edges) {
-            edge.pulse = pulse;
+        for (pulse, edge) in self.fast_path.exit().zip(edges) {
+            edge.probe_state = pulse;
         }
     }
 
-    fn terms(&self) -> Terms {
+    fn fast_path_params(&self) -> FastPathParams {
         let until = self.health.next_change().map_or(self.next_revive, |at| at.min(self.next_revive));
         let (own, view, late) = (self.own.id, self.view_digest(), self.config.late);
-        Terms { until, own, view, pace: self.pace(), window: self.window(), late }
+        FastPathParams { until, own, view, timing: self.probe_timing(), window: self.window(), late }
     }
 
     /// Returns `true` if a suspicion, an accusation or a resulting change is waiting on a timer.
-    fn is_in_doubt(&self) -> bool {
+    fn has_pending_timers(&self) -> bool {
         // Votes that were withdrawn or have led to a death are retained, but need no timer.
         !self.members.suspects().is_empty()
             || !self.accused.is_empty()
@@ -344,13 +344,13 @@ impl Ring {
 
     /// Returns `true` if, as long as all peers answer, only probing is needed until dead members are next
     /// redialled.
-    fn is_calm(&self) -> bool {
-        !self.is_in_doubt()
+    fn is_steady(&self) -> bool {
+        !self.has_pending_timers()
             && self.accusing.is_empty()
-            && self.votes.doubted().is_empty()
+            && self.votes.living_targets().is_empty()
             && self.edges.iter().all(|(_, edge)| edge.is_steady())
             && self.outsiders.values().all(Outsider::is_steady)
-            && self.is_in_contact()
+            && self.has_needed_connections()
     }
 
     /// Returns every known member with its liveness.
@@ -387,17 +387,17 @@ impl Ring {
     /// Returns the time at which [`MembershipInput::Tick`] is next due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
-        if let Some(at) = self.calm.next_tick(now) {
+        if let Some(at) = self.fast_path.next_tick(now) {
             return at;
         }
-        let (terms, window) = (self.terms(), self.window());
-        if self.is_in_doubt() {
+        let (terms, window) = (self.fast_path_params(), self.window());
+        if self.has_pending_timers() {
             return terms.next_tick(now, std::iter::once(now));
         }
         let edges = self.edges.iter().map(|(_, edge)| edge);
         let edges = edges.chain(self.outsiders.values().map(|outsider| &outsider.edge));
         let connected = edges.filter(|edge| edge.connected);
-        terms.next_tick(now, connected.map(|edge| edge.next_look(now, window)))
+        terms.next_tick(now, connected.map(|edge| edge.next_deadline(now, window)))
     }
 
     /// Returns the liveness of a cluster member or outsider, or `None` if it is unknown.
@@ -418,7 +418,7 @@ impl Ring {
 
     /// Returns the probe timeout, scaled by the local health multiplier.
     fn window(&self) -> Micros {
-        self.health.stretched(self.config.window)
+        self.health.scale(self.config.window)
     }
 
     /// Returns the index of another member. Senders are usually connected, so the few edges are searched
@@ -434,12 +434,12 @@ impl Ring {
         }
     }
 
-    fn follow_view(&mut self) {
-        self.follow_graph();
+    fn settle_view(&mut self) {
+        self.rebuild_graph();
         self.unsettled = None;
     }
 
-    fn follow_graph(&mut self) {
+    fn rebuild_graph(&mut self) {
         let (roster, living) = (self.members.roster(), self.members.living());
         let RingConfig { rings, mesh_max, .. } = self.config;
         // A ring that has added members has its own roster and can no longer use the shared graphs.
@@ -449,16 +449,16 @@ impl Ring {
             None => Arc::new(Graph::over(roster, living, rings, mesh_max)),
         };
         self.absent.clear();
-        self.reach = None;
+        self.reachability = None;
     }
 
     /// Returns `true` if the member is our neighbour in the graph.
-    fn wants(&self, at: u32) -> bool {
-        self.graph.near(self.me).binary_search(&at).is_ok()
+    fn is_neighbour(&self, at: u32) -> bool {
+        self.graph.neighbours(self.me).binary_search(&at).is_ok()
     }
 
     /// Sets the liveness of a member of our cluster.
-    fn set(&mut self, now: BootTime, at: u32, liveness: Liveness, out: &mut Vec<MembershipOutput>) {
+    fn set_liveness(&mut self, now: BootTime, at: u32, liveness: Liveness, out: &mut Vec<MembershipOutput>) {
         let before = self.members.liveness(at);
         if before == liveness {
             return;
@@ -470,14 +470,14 @@ impl Ring {
             self.unreachable.remove(&at);
         }
         if !(lived && lives) {
-            self.reach = None;
+            self.reachability = None;
         }
         out.push(MembershipOutput::Changed { member: self.identity(at), liveness });
         if lived != lives {
-            self.votes.moved(at, lives);
+            self.votes.on_liveness_changed(at, lives);
             if lives {
                 self.absent.remove(&at);
-            } else if self.graph.holds(at) {
+            } else if self.graph.contains(at) {
                 self.absent.insert(at);
             }
             let first = self.unsettled.map_or(now, |(first, _)| first);
@@ -490,7 +490,7 @@ impl Ring {
         for (at, _) in self.edges.iter().filter(|(_, edge)| edge.connected) {
             let to = self.members.id(at);
             if Some(to) != from {
-                out.push(MembershipOutput::Tell { to, rumor: rumor.clone() });
+                out.push(MembershipOutput::SendRumor { to, rumor: rumor.clone() });
             }
         }
     }

@@ -12,19 +12,19 @@ const GRAPHS_MAX: usize = 16;
 
 /// A bit set of indices.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Bits(Vec<u64>);
+pub(super) struct BitSet(Vec<u64>);
 
-impl Bits {
+impl BitSet {
     /// Creates an empty set with capacity for indices below `len`.
-    pub(super) fn with_room(len: usize) -> Self {
+    pub(super) fn with_capacity(len: usize) -> Self {
         Self(vec![0; len.div_ceil(64)])
     }
 
-    pub(super) fn holds(&self, at: usize) -> bool {
+    pub(super) fn contains(&self, at: usize) -> bool {
         self.0.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 == 1)
     }
 
-    pub(super) fn put(&mut self, at: usize, held: bool) {
+    pub(super) fn set(&mut self, at: usize, held: bool) {
         if at / 64 >= self.0.len() {
             self.0.resize(at / 64 + 1, 0);
         }
@@ -66,7 +66,7 @@ impl Roster {
     }
 
     pub(super) fn find(&self, id: MemberId) -> Option<u32> {
-        let mut place = self.place(id);
+        let mut place = self.home_slot(id);
         loop {
             let at = self.index[place].checked_sub(1)?;
             if self.id(at) == id {
@@ -82,7 +82,7 @@ impl Roster {
         if 2 * self.ids.len() > self.index.len() {
             self.build_index();
         } else {
-            self.note(at);
+            self.index_member(at);
         }
         at
     }
@@ -97,15 +97,15 @@ impl Roster {
         u32::try_from(self.ids.len() - 1).unwrap_or(u32::MAX)
     }
 
-    fn place(&self, id: MemberId) -> usize {
+    fn home_slot(&self, id: MemberId) -> usize {
         let [high, low] = halves(id);
         #[allow(clippy::cast_possible_truncation)]
         let hash = mix(high ^ mix(low)) as usize;
         hash & (self.index.len() - 1)
     }
 
-    fn note(&mut self, at: u32) {
-        let mut place = self.place(self.id(at));
+    fn index_member(&mut self, at: u32) {
+        let mut place = self.home_slot(self.id(at));
         while self.index[place] != 0 {
             place = (place + 1) & (self.index.len() - 1);
         }
@@ -115,7 +115,7 @@ impl Roster {
     fn build_index(&mut self) {
         self.index = vec![0; (4 * self.ids.len()).next_power_of_two().max(16)];
         for at in 0..=self.last() {
-            self.note(at);
+            self.index_member(at);
         }
     }
 }
@@ -123,12 +123,12 @@ impl Roster {
 /// A roster and graph cache shared by the rings of one process. It makes large simulations smaller and
 /// faster, and does not change behaviour.
 #[derive(Debug)]
-pub struct Shared {
+pub struct SharedTopology {
     pub(super) roster: Arc<Roster>,
     graphs: Mutex<VecDeque<Arc<Graph>>>,
 }
 
-impl Shared {
+impl SharedTopology {
     /// Creates the shared state for rings of these members.
     #[must_use]
     pub fn new(members: impl IntoIterator<Item = MemberId>) -> Self {
@@ -137,7 +137,7 @@ impl Shared {
     }
 
     /// Returns the graph over `living`, building it if it is not cached.
-    pub(super) fn graph(&self, living: &Bits, rings: u64, mesh_max: usize) -> Arc<Graph> {
+    pub(super) fn graph(&self, living: &BitSet, rings: u64, mesh_max: usize) -> Arc<Graph> {
         let mut graphs = self.graphs.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(graph) = graphs.iter().find(|graph| graph.is_over(living, rings, mesh_max)) {
             return Arc::clone(graph);

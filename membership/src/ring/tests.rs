@@ -1,8 +1,10 @@
+//! Tests of failure detection: inputs to a ring, and the outputs expected.
+
 use codeco_protocol::gossip::{LIST_MAX, Probe};
 use codeco_protocol::ids::{ClusterName, Role};
 
 use super::*;
-use crate::Parting;
+use crate::DisconnectReason;
 
 fn member(id: u128) -> Identity {
     Identity { role: Role::Node(ClusterName::new("c").unwrap()), id: MemberId(id) }
@@ -23,7 +25,7 @@ fn life(started: u64, refutations: u32) -> Life {
 /// Returns a healthy ring for member 1, connected to `others`, which are all alive in life 1.
 fn ring_of(others: &[u128]) -> Ring {
     let mut ring = Ring::new(RingConfig::lan(), member(1), 1, 7, ms(0));
-    ring.health.recovers(ms(10_000));
+    ring.health.decay(ms(10_000));
     for other in others {
         feed(&mut ring, 0, MembershipInput::Connected(member(*other)));
         alive(&mut ring, 0, *other, life(1, 0));
@@ -70,7 +72,7 @@ fn changes(out: &[MembershipOutput]) -> Vec<(u128, Liveness)> {
 }
 
 fn vote(observer: u128, target: u128, life: Life, number: u64) -> Rumor {
-    Rumor::Vote { observer: MemberId(observer), target: MemberId(target), life, stands: true, number }
+    Rumor::Vote { observer: MemberId(observer), target: MemberId(target), life, active: true, number }
 }
 
 #[test]
@@ -109,7 +111,7 @@ fn membership_accused_of_its_own_death_contradicts_with_a_later_life() {
     let out = feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor: rumor.clone() });
     let told = |out: &[MembershipOutput]| {
         out.iter().any(|o| {
-            matches!(o, MembershipOutput::Tell { rumor: Rumor::Alive { member: m, life: l }, .. }
+            matches!(o, MembershipOutput::SendRumor { rumor: Rumor::Alive { member: m, life: l }, .. }
                 if *m == member(1) && *l == life(1, 1))
         })
     };
@@ -151,7 +153,7 @@ fn membership_views_that_stay_different_are_exchanged_more_and_more_seldom() {
         feed(&mut ring, at, MembershipInput::Probe { from: MemberId(2), probe });
         let out = feed(&mut ring, at, MembershipInput::Tick);
         let lists =
-            |o: &MembershipOutput| matches!(o, MembershipOutput::Tell { rumor: Rumor::Living(_), .. });
+            |o: &MembershipOutput| matches!(o, MembershipOutput::SendRumor { rumor: Rumor::Living(_), .. });
         if out.iter().any(lists) {
             exchanged.push(at);
         }
@@ -166,7 +168,7 @@ fn membership_whose_clock_went_back_goes_on_from_its_later_life() {
     feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor });
     assert_eq!(ring.life, life(9, 4));
     let out = alive(&mut ring, 200, 2, life(0, 5));
-    let told_back = MembershipOutput::Tell {
+    let told_back = MembershipOutput::SendRumor {
         to: MemberId(2),
         rumor: Rumor::Alive { member: member(2), life: life(1, 0) },
     };
@@ -188,9 +190,9 @@ fn membership_holds_the_silence_of_an_earlier_life_against_no_later_one() {
     assert_eq!(changes(&out), [(4, Liveness::Alive)]);
     let out = run(&mut ring, 6_050, 6_350, &[2, 3]);
     assert!(changes(&out).is_empty(), "{:?}", changes(&out));
-    assert_eq!(out.iter().filter(|o| **o == MembershipOutput::Outlived(MemberId(4))).count(), 1, "{out:?}");
-    let parting = Parting::Unneeded;
-    let out = feed(&mut ring, 6_350, MembershipInput::Disconnected { member: MemberId(4), parting });
+    assert_eq!(out.iter().filter(|o| **o == MembershipOutput::CloseStale(MemberId(4))).count(), 1, "{out:?}");
+    let parting = DisconnectReason::Unneeded;
+    let out = feed(&mut ring, 6_350, MembershipInput::Disconnected { member: MemberId(4), reason: parting });
     assert!(changes(&out).is_empty());
     let out = feed(&mut ring, 6_400, MembershipInput::Tick);
     assert!(out.contains(&MembershipOutput::Dial(member(4))), "{out:?}");
@@ -203,7 +205,7 @@ fn membership_holds_the_silence_of_an_earlier_life_against_no_later_one() {
     // Now the peer itself announces a restart.
     out.extend(alive(&mut ring, 9_000, 4, life(4, 0)));
     out.extend(run(&mut ring, 9_050, 12_000, &[2, 3]));
-    assert!(!out.iter().any(|o| matches!(o, MembershipOutput::Outlived(_))), "{out:?}");
+    assert!(!out.iter().any(|o| matches!(o, MembershipOutput::CloseStale(_))), "{out:?}");
 }
 
 #[test]
@@ -225,9 +227,9 @@ fn membership_looks_at_edges_made_at_one_time_one_after_the_other() {
 
 /// Returns the time in ms from the votes of all observers of `target` until this member declares it dead. If
 /// `strained`, this member is overloaded.
-fn believed_after(strained: bool, others: &[u128], target: u128) -> u64 {
+fn millis_until_dead(strained: bool, others: &[u128], target: u128) -> u64 {
     let mut ring = ring_of(others);
-    ring.follow_view();
+    ring.settle_view();
     let answering: Vec<u128> = others.iter().copied().filter(|other| *other != target).collect();
     let at = 8_000;
     if strained {
@@ -239,7 +241,8 @@ fn believed_after(strained: bool, others: &[u128], target: u128) -> u64 {
         run(&mut ring, 0, at, others);
     }
     let observed = ring.members.find(MemberId(target)).unwrap();
-    for observer in ring.graph.near(observed).iter().map(|at| ring.members.id(*at)).collect::<Vec<_>>() {
+    for observer in ring.graph.neighbours(observed).iter().map(|at| ring.members.id(*at)).collect::<Vec<_>>()
+    {
         if observer != MemberId(1) {
             let rumor = vote(observer.0, target, life(1, 0), 1);
             feed(&mut ring, at, MembershipInput::Rumor { from: observer, rumor });
@@ -256,13 +259,17 @@ fn membership_that_is_held_up_itself_gives_twice_the_time_to_contradict() {
     let many: Vec<u128> = (2..=40).collect();
     let ring = {
         let mut ring = ring_of(&many);
-        ring.follow_view();
+        ring.settle_view();
         ring
     };
-    let stranger =
-        many.iter().copied().find(|id| !ring.wants(ring.members.find(MemberId(*id)).unwrap())).unwrap();
+    let stranger = many
+        .iter()
+        .copied()
+        .find(|id| !ring.is_neighbour(ring.members.find(MemberId(*id)).unwrap()))
+        .unwrap();
     for (others, target) in [(&[2, 3, 4][..], 4), (&many, stranger)] {
-        let (calm, strained) = (believed_after(false, others, target), believed_after(true, others, target));
+        let (calm, strained) =
+            (millis_until_dead(false, others, target), millis_until_dead(true, others, target));
         assert!(strained >= calm + 1_000, "of {}: {calm} ms and {strained} ms", others.len());
     }
 }
@@ -286,7 +293,7 @@ fn membership_follows_a_view_that_never_rests() {
         let rumor = Rumor::Alive { member: member(id), life: life(1, 0) };
         feed(&mut ring, at, MembershipInput::Rumor { from: MemberId(2), rumor });
         run(&mut ring, at, at + 2_000, &(2..=20).collect::<Vec<_>>());
-        if followed.is_none() && ring.members.find(MemberId(21)).is_some_and(|at| ring.graph.holds(at)) {
+        if followed.is_none() && ring.members.find(MemberId(21)).is_some_and(|at| ring.graph.contains(at)) {
             followed = Some(at);
         }
     }
@@ -298,8 +305,8 @@ fn membership_that_hears_nobody_blames_itself_and_looks_for_others() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 1_000, &[2, 3, 4]);
     for other in 2..=4 {
-        let parting = Parting::Lost;
-        feed(&mut ring, 1_000, MembershipInput::Disconnected { member: MemberId(other), parting });
+        let parting = DisconnectReason::Lost;
+        feed(&mut ring, 1_000, MembershipInput::Disconnected { member: MemberId(other), reason: parting });
     }
     let out = run(&mut ring, 1_000, 5_000, &[]);
     assert!(ring.is_cut_off());
@@ -323,9 +330,9 @@ fn membership_that_was_held_up_gives_everybody_their_window_anew() {
 #[test]
 fn membership_of_one_that_said_good_bye_is_left_not_dead_and_everybody_is_told() {
     let mut ring = ring_of(&[2, 3]);
-    let bye = MembershipInput::Disconnected { member: MemberId(2), parting: Parting::Left };
+    let bye = MembershipInput::Disconnected { member: MemberId(2), reason: DisconnectReason::Left };
     let mut out = feed(&mut ring, 0, bye);
-    let told = MembershipOutput::Tell {
+    let told = MembershipOutput::SendRumor {
         to: MemberId(3),
         rumor: Rumor::Left { member: MemberId(2), life: life(1, 0) },
     };
@@ -339,7 +346,7 @@ fn membership_ping_of_one_that_does_not_hear_us_is_no_sign_of_life() {
     let mut ring = ring_of(&[2, 3]);
     let mut all = Vec::new();
     for at in (0..4_000).step_by(100) {
-        let probe = Probe::Ping { sequence: 1, heard_you: false, view: 0 };
+        let probe = Probe::Ping { sequence: 1, reverse_path_ok: false, view: 0 };
         all.extend(feed(&mut ring, at, MembershipInput::Probe { from: MemberId(2), probe }));
         all.extend(run(&mut ring, at, at + 100, &[3]));
     }
@@ -352,7 +359,7 @@ fn membership_rumors_of_strangers_and_old_votes_are_not_passed_on() {
     let rumor = vote(2, 4, life(1, 0), 5);
     let from = MemberId(2);
     let out = feed(&mut ring, 100, MembershipInput::Rumor { from, rumor: rumor.clone() });
-    assert!(out.iter().any(|o| matches!(o, MembershipOutput::Tell { .. })));
+    assert!(out.iter().any(|o| matches!(o, MembershipOutput::SendRumor { .. })));
     let again = feed(&mut ring, 200, MembershipInput::Rumor { from: MemberId(3), rumor });
     assert!(again.is_empty(), "{again:?}");
     let older = feed(&mut ring, 300, MembershipInput::Rumor { from, rumor: vote(2, 4, life(1, 0), 4) });
@@ -370,7 +377,7 @@ fn membership_forgets_whom_it_is_told_to() {
 }
 
 /// Feeds a ring reproducible random inputs and returns its outputs.
-fn lived(mut ring: Ring, seed: u64, members: u128) -> Vec<Vec<MembershipOutput>> {
+fn run_random(mut ring: Ring, seed: u64, members: u128) -> Vec<Vec<MembershipOutput>> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut at = 0;
     let mut all = Vec::new();
@@ -381,8 +388,9 @@ fn lived(mut ring: Ring, seed: u64, members: u128) -> Vec<Vec<MembershipOutput>>
         let input = match rng.u8(0..16) {
             0 => MembershipInput::Connected(member(from)),
             1 => {
-                let parting = [Parting::Lost, Parting::Unneeded, Parting::Left][rng.usize(..3)];
-                MembershipInput::Disconnected { member: MemberId(from), parting }
+                let parting = [DisconnectReason::Lost, DisconnectReason::Unneeded, DisconnectReason::Left]
+                    [rng.usize(..3)];
+                MembershipInput::Disconnected { member: MemberId(from), reason: parting }
             }
             2 => MembershipInput::DialFailed(MemberId(from)),
             3 => {
@@ -401,7 +409,7 @@ fn lived(mut ring: Ring, seed: u64, members: u128) -> Vec<Vec<MembershipOutput>>
                 MembershipInput::Rumor { from: MemberId(from), rumor: Rumor::Living(list) }
             }
             7..10 => {
-                let probe = Probe::Ping { sequence: 1, heard_you: rng.bool(), view: rng.u32(0..2) };
+                let probe = Probe::Ping { sequence: 1, reverse_path_ok: rng.bool(), view: rng.u32(0..2) };
                 MembershipInput::Probe { from: MemberId(from), probe }
             }
             _ => MembershipInput::Tick,
@@ -416,24 +424,24 @@ fn membership_that_shares_does_the_same_as_one_that_does_not() {
     for (seed, members) in [(1, 5), (2, 30), (3, 60)] {
         let mut alone = Ring::new(RingConfig::lan(), member(1), 1, seed, ms(0));
         for id in 2..=members {
-            feed(&mut alone, 0, MembershipInput::Known(member(id)));
+            feed(&mut alone, 0, MembershipInput::Discovered(member(id)));
         }
-        let shared = Arc::new(Shared::new((1..=members).map(MemberId)));
+        let shared = Arc::new(SharedTopology::new((1..=members).map(MemberId)));
         let sharing = || Ring::sharing(RingConfig::lan(), member(1), 1, seed, ms(0), &shared).unwrap();
-        let expected = lived(alone, seed, members);
+        let expected = run_random(alone, seed, members);
         assert!(expected.iter().flatten().any(|o| matches!(o, MembershipOutput::Changed { .. })));
-        assert_eq!(lived(sharing(), seed, members), expected);
+        assert_eq!(run_random(sharing(), seed, members), expected);
         // The second run finds the graphs in the cache.
-        assert_eq!(lived(sharing(), seed, members), expected);
+        assert_eq!(run_random(sharing(), seed, members), expected);
     }
 }
 
 #[test]
 fn membership_tells_of_more_members_than_a_list_holds_in_several() {
     let count = LIST_MAX as u128 + 10;
-    let shared = Arc::new(Shared::new((1..=count).map(MemberId)));
+    let shared = Arc::new(SharedTopology::new((1..=count).map(MemberId)));
     let mut teller = Ring::sharing(RingConfig::lan(), member(1), 1, 7, ms(0), &shared).unwrap();
-    teller.believe_all(life(1, 0));
+    teller.assume_all_alive(life(1, 0));
     let mut learner = ring_of(&[]);
     feed(&mut teller, 0, MembershipInput::Connected(member(count)));
     feed(&mut learner, 0, MembershipInput::Connected(member(2)));
@@ -442,7 +450,7 @@ fn membership_tells_of_more_members_than_a_list_holds_in_several() {
     let out = feed(&mut teller, 0, MembershipInput::Rumor { from: MemberId(count), rumor });
     let mut lists = Vec::new();
     for output in out {
-        if let MembershipOutput::Tell { to, rumor } = output
+        if let MembershipOutput::SendRumor { to, rumor } = output
             && to == MemberId(count)
         {
             match &rumor {
@@ -459,15 +467,16 @@ fn membership_tells_of_more_members_than_a_list_holds_in_several() {
 
 #[test]
 fn membership_at_rest_keeps_and_looks_at_the_edges_of_its_neighbours_only() {
-    let shared = Arc::new(Shared::new((1..=2_000).map(MemberId)));
+    let shared = Arc::new(SharedTopology::new((1..=2_000).map(MemberId)));
     let mut ring = Ring::sharing(RingConfig::lan(), member(1), 1, 7, ms(0), &shared).unwrap();
-    ring.believe_all(life(1, 0));
-    let neighbours: Vec<u128> = ring.graph.near(ring.me).iter().map(|at| ring.members.id(*at).0).collect();
+    ring.assume_all_alive(life(1, 0));
+    let neighbours: Vec<u128> =
+        ring.graph.neighbours(ring.me).iter().map(|at| ring.members.id(*at).0).collect();
     // A connection to every member is opened and closed.
     for id in 2..=2_000 {
         feed(&mut ring, 0, MembershipInput::Connected(member(id)));
-        let parting = Parting::Unneeded;
-        feed(&mut ring, 0, MembershipInput::Disconnected { member: MemberId(id), parting });
+        let parting = DisconnectReason::Unneeded;
+        feed(&mut ring, 0, MembershipInput::Disconnected { member: MemberId(id), reason: parting });
     }
     for id in &neighbours {
         feed(&mut ring, 10, MembershipInput::Connected(member(*id)));
@@ -477,13 +486,13 @@ fn membership_at_rest_keeps_and_looks_at_the_edges_of_its_neighbours_only() {
 }
 
 /// Returns a random input, if any, for one 50 ms step in a mostly idle cluster.
-fn happens(rng: &mut fastrand::Rng, ring: &Ring, others: u128) -> Option<MembershipInput> {
+fn random_input(rng: &mut fastrand::Rng, ring: &Ring, others: u128) -> Option<MembershipInput> {
     let (from, about) = (MemberId(rng.u128(2..=others)), MemberId(rng.u128(2..=others)));
     let known = |id| ring.members.find(id).map(|at| ring.members.life(at)).unwrap_or_default();
     Some(match rng.u32(..6_000) {
-        0 => MembershipInput::Disconnected { member: from, parting: Parting::Lost },
-        1 => MembershipInput::Disconnected { member: from, parting: Parting::Unneeded },
-        2 => MembershipInput::Disconnected { member: from, parting: Parting::Left },
+        0 => MembershipInput::Disconnected { member: from, reason: DisconnectReason::Lost },
+        1 => MembershipInput::Disconnected { member: from, reason: DisconnectReason::Unneeded },
+        2 => MembershipInput::Disconnected { member: from, reason: DisconnectReason::Left },
         3..6 => MembershipInput::Rumor { from, rumor: vote(from.0, about.0, known(about), 1_000) },
         6..12 => {
             let Life { started, refutations } = known(about);
@@ -491,9 +500,9 @@ fn happens(rng: &mut fastrand::Rng, ring: &Ring, others: u128) -> Option<Members
             MembershipInput::Rumor { from, rumor: Rumor::Alive { member: member(about.0), life: later } }
         }
         12 => MembershipInput::Rumor { from, rumor: Rumor::Accused { member: about, life: known(about) } },
-        13 => MembershipInput::Known(member(rng.u128(others..others + 3))),
+        13 => MembershipInput::Discovered(member(rng.u128(others..others + 3))),
         14 => MembershipInput::Connected(hub()),
-        15 => MembershipInput::Disconnected { member: MemberId(99), parting: Parting::Lost },
+        15 => MembershipInput::Disconnected { member: MemberId(99), reason: DisconnectReason::Lost },
         16..19 => MembershipInput::Connected(member(from.0)),
         19 => MembershipInput::Probe { from, probe: Probe::Pong { sequence: 0, view: 5 } },
         _ => return None,
@@ -510,13 +519,13 @@ fn membership_that_is_calm_does_the_same_as_one_that_looks_at_everything() {
         let mut inputs = Vec::new();
         for at in (0..120_000).step_by(50) {
             inputs.push(MembershipInput::Tick);
-            inputs.extend(happens(&mut rng, &ring, others));
+            inputs.extend(random_input(&mut rng, &ring, others));
             for input in std::mem::take(&mut inputs) {
                 if input == MembershipInput::Tick {
                     ticks += 1;
-                    calm += u32::from(ring.clone().calm.tick(ms(at), &mut Vec::new()));
+                    calm += u32::from(ring.clone().fast_path.tick(ms(at), &mut Vec::new()));
                 }
-                thorough.rouse();
+                thorough.exit_fast_path();
                 let out = feed(&mut ring, at, input.clone());
                 assert_eq!(feed(&mut thorough, at, input), out, "seed {seed}, {at} ms");
                 for output in out {

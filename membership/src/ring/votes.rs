@@ -9,7 +9,7 @@ use codeco_protocol::units::BootTime;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Vote {
     pub(super) observer: u32,
-    pub(super) stands: bool,
+    pub(super) active: bool,
     pub(super) life: Life,
     pub(super) number: u64,
     pub(super) since: BootTime,
@@ -19,42 +19,42 @@ pub(super) struct Vote {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Votes {
     /// Votes per target, sorted by observer.
-    of: BTreeMap<u32, Vec<Vote>>,
+    by_target: BTreeMap<u32, Vec<Vote>>,
     /// Alive or suspect targets with active votes against their current life.
-    doubted: BTreeSet<u32>,
+    living_targets: BTreeSet<u32>,
     /// Dead or departed targets with active votes against their current life.
-    condemned: BTreeSet<u32>,
+    dead_targets: BTreeSet<u32>,
 }
 
 impl Votes {
     pub(super) fn against(&self, target: u32) -> &[Vote] {
-        self.of.get(&target).map_or(&[], Vec::as_slice)
+        self.by_target.get(&target).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &Vote)> {
-        self.of.iter().flat_map(|(target, votes)| votes.iter().map(|vote| (*target, vote)))
+        self.by_target.iter().flat_map(|(target, votes)| votes.iter().map(|vote| (*target, vote)))
     }
 
     /// Returns the alive or suspect targets with active votes.
-    pub(super) fn doubted(&self) -> &BTreeSet<u32> {
-        &self.doubted
+    pub(super) fn living_targets(&self) -> &BTreeSet<u32> {
+        &self.living_targets
     }
 
     /// Returns the dead or departed targets with active votes.
-    pub(super) fn condemned(&self) -> &BTreeSet<u32> {
-        &self.condemned
+    pub(super) fn dead_targets(&self) -> &BTreeSet<u32> {
+        &self.dead_targets
     }
 
     /// Replaces the observer's previous vote. `life` is the target's current life; `lives` is true if it is
     /// alive or suspect.
     pub(super) fn put(&mut self, target: u32, vote: Vote, life: Life, lives: bool) {
-        let votes = self.of.entry(target).or_default();
+        let votes = self.by_target.entry(target).or_default();
         match votes.binary_search_by_key(&vote.observer, |vote| vote.observer) {
             Ok(at) => votes[at] = vote,
             Err(at) => votes.insert(at, vote),
         }
-        let stands = votes.iter().any(|vote| vote.stands && vote.life == life);
-        let set = if lives { &mut self.doubted } else { &mut self.condemned };
+        let stands = votes.iter().any(|vote| vote.active && vote.life == life);
+        let set = if lives { &mut self.living_targets } else { &mut self.dead_targets };
         if stands {
             set.insert(target);
         } else {
@@ -64,17 +64,17 @@ impl Votes {
 
     /// Discards all votes against `target`.
     pub(super) fn clear(&mut self, target: u32) {
-        self.of.remove(&target);
-        self.doubted.remove(&target);
-        self.condemned.remove(&target);
+        self.by_target.remove(&target);
+        self.living_targets.remove(&target);
+        self.dead_targets.remove(&target);
     }
 
     /// Moves a target between the two sets after its liveness has changed.
-    pub(super) fn moved(&mut self, target: u32, lives: bool) {
+    pub(super) fn on_liveness_changed(&mut self, target: u32, lives: bool) {
         let (from, to) = if lives {
-            (&mut self.condemned, &mut self.doubted)
+            (&mut self.dead_targets, &mut self.living_targets)
         } else {
-            (&mut self.doubted, &mut self.condemned)
+            (&mut self.living_targets, &mut self.dead_targets)
         };
         if from.remove(&target) {
             to.insert(target);
@@ -84,12 +84,12 @@ impl Votes {
     /// Discards all votes by and against `member`. `life_of` returns a member's current life.
     pub(super) fn forget(&mut self, member: u32, life_of: impl Fn(u32) -> Life) {
         self.clear(member);
-        for (target, votes) in &mut self.of {
+        for (target, votes) in &mut self.by_target {
             votes.retain(|vote| vote.observer != member);
             let life = life_of(*target);
-            if !votes.iter().any(|vote| vote.stands && vote.life == life) {
-                self.doubted.remove(target);
-                self.condemned.remove(target);
+            if !votes.iter().any(|vote| vote.active && vote.life == life) {
+                self.living_targets.remove(target);
+                self.dead_targets.remove(target);
             }
         }
     }

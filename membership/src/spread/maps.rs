@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::gossip::{Delta, FactScope, LIST_MAX, Mark, SealedDelta};
+use codeco_protocol::gossip::{Delta, FactScope, LIST_MAX, MapVersion, SealedDelta};
 use codeco_protocol::ids::{ClusterName, MemberId};
 
 use crate::{View, Views};
 
 /// Returns `true` if a map at version `known` is older than one at version `have`.
 #[must_use]
-pub fn is_behind(known: Mark, have: Mark) -> bool {
+pub fn is_behind(known: MapVersion, have: MapVersion) -> bool {
     known.incarnation < have.incarnation
         || (known.incarnation == have.incarnation && known.version < have.version)
 }
@@ -20,7 +20,11 @@ fn of_cluster<'a>(views: &'a Views, cluster: Option<&'a ClusterName>) -> impl It
 
 /// Returns the locally known version of each map of a cluster, including this member's own.
 #[must_use]
-pub fn marks(own: (MemberId, Mark), cluster: Option<&ClusterName>, views: &Views) -> Vec<(MemberId, Mark)> {
+pub fn marks(
+    own: (MemberId, MapVersion),
+    cluster: Option<&ClusterName>,
+    views: &Views,
+) -> Vec<(MemberId, MapVersion)> {
     let others = of_cluster(views, cluster).map(|view| (view.identity.id, view.mark()));
     std::iter::once(own).chain(others).take(LIST_MAX).collect()
 }
@@ -28,15 +32,15 @@ pub fn marks(own: (MemberId, Mark), cluster: Option<&ClusterName>, views: &Views
 /// The latest version of each member's map, ordered by time of change, so that a reader visits only the maps
 /// that changed since its last visit. Each member appears once.
 #[derive(Debug, Default)]
-pub struct Changes {
+pub struct MapChangeLog {
     last: u64,
-    by_number: BTreeMap<u64, (MemberId, Mark)>,
+    by_number: BTreeMap<u64, (MemberId, MapVersion)>,
     of: BTreeMap<MemberId, u64>,
 }
 
-impl Changes {
+impl MapChangeLog {
     /// Records that a member's map has reached `mark`. Returns the sequence number of this change.
-    pub fn note(&mut self, member: MemberId, mark: Mark) -> u64 {
+    pub fn record(&mut self, member: MemberId, mark: MapVersion) -> u64 {
         self.last += 1;
         if let Some(before) = self.of.insert(member, self.last) {
             self.by_number.remove(&before);
@@ -64,9 +68,9 @@ impl Changes {
         &self,
         since: u64,
         peer: MemberId,
-        known: &BTreeMap<MemberId, Mark>,
-    ) -> Vec<(MemberId, Mark)> {
-        let lacks = |(owner, have): &(MemberId, Mark)| {
+        known: &BTreeMap<MemberId, MapVersion>,
+    ) -> Vec<(MemberId, MapVersion)> {
+        let lacks = |(owner, have): &(MemberId, MapVersion)| {
             *owner != peer && is_behind(known.get(owner).copied().unwrap_or_default(), *have)
         };
         let changed = self.by_number.range(since.saturating_add(1)..).map(|(_, changed)| *changed);
@@ -80,7 +84,7 @@ pub fn lacking(
     cluster: Option<&ClusterName>,
     views: &Views,
     wants: &BTreeSet<MemberId>,
-    known: &BTreeMap<MemberId, Mark>,
+    known: &BTreeMap<MemberId, MapVersion>,
 ) -> Vec<SealedDelta> {
     let wanted = wants.iter().filter_map(|owner| views.get(*owner));
     let ours = wanted.filter(|view| view.identity.cluster() == cluster);

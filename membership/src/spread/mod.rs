@@ -1,6 +1,6 @@
 //! Gossip over one connection: the messages to send, and their timing.
 
+pub mod lazy_push;
 pub mod maps;
 pub mod pacing;
-pub mod passing;
-pub mod talk;
+pub mod sender;

@@ -55,7 +55,7 @@ impl Pacing {
 mod tests {
     use super::*;
 
-    fn told(members: usize, changes: u64) -> Vec<u64> {
+    fn delays_ms(members: usize, changes: u64) -> Vec<u64> {
         let mut pacing = Pacing::default();
         let now = BootTime(1_000_000);
         (0..changes).map(|_| pacing.due(now, members).since(now).0 / 1_000).collect()
@@ -63,9 +63,9 @@ mod tests {
 
     #[test]
     fn few_changes_go_at_once_and_many_are_told_less_often_the_more_members_there_are() {
-        assert_eq!(told(4, 10), [0, 0, 0, 0, 0, 0, 0, 0, 200, 400]);
-        assert_eq!(told(100, 3), [0, 5_000, 10_000]);
-        assert_eq!(told(10_000, 3), [0, 10_000, 20_000], "never slower than that");
+        assert_eq!(delays_ms(4, 10), [0, 0, 0, 0, 0, 0, 0, 0, 200, 400]);
+        assert_eq!(delays_ms(100, 3), [0, 5_000, 10_000]);
+        assert_eq!(delays_ms(10_000, 3), [0, 10_000, 20_000], "never slower than that");
     }
 
     #[test]

@@ -7,10 +7,10 @@ use codeco_protocol::gossip::FactKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use seal::share;
+use seal::entry_checksum;
 pub use seal::{SealError, Sign, Signer, verify};
 
-use codeco_protocol::gossip::{Delta, Fact, Mark, Seal, SealedDelta};
+use codeco_protocol::gossip::{Delta, Fact, MapVersion, Seal, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -28,7 +28,7 @@ pub(super) const VIEWS_MAX: usize = super::MEMBERS_MAX;
 /// Facts, each with the version in which it was set.
 #[derive(Debug, Clone, PartialEq, Default)]
 struct Map {
-    mark: Mark,
+    mark: MapVersion,
     /// Facts are reference-counted, so that deltas can share them.
     facts: BTreeMap<String, (u64, Arc<Fact>)>,
     removals: BTreeMap<u64, String>,
@@ -41,9 +41,9 @@ struct Map {
 
 impl Map {
     fn put(&mut self, key: String, version: u64, fact: Arc<Fact>) {
-        self.sum = self.sum.wrapping_add(share(&key, version));
+        self.sum = self.sum.wrapping_add(entry_checksum(&key, version));
         if let Some((old, _)) = self.facts.get(&key) {
-            self.sum = self.sum.wrapping_sub(share(&key, *old));
+            self.sum = self.sum.wrapping_sub(entry_checksum(&key, *old));
             self.seals.remove(old);
         }
         self.facts.insert(key, (version, fact));
@@ -52,7 +52,7 @@ impl Map {
     /// Removes a fact. Returns `true` if it existed.
     fn drop_fact(&mut self, key: &str) -> bool {
         let Some((old, _)) = self.facts.remove(key) else { return false };
-        self.sum = self.sum.wrapping_sub(share(key, old));
+        self.sum = self.sum.wrapping_sub(entry_checksum(key, old));
         self.seals.remove(&old);
         true
     }
@@ -88,8 +88,8 @@ impl Map {
                 continue;
             }
             let now = fact.as_ref().map(|_| *version);
-            sum = sum.wrapping_sub(known.map_or(0, |known| share(key, known)));
-            sum = sum.wrapping_add(now.map_or(0, |now| share(key, now)));
+            sum = sum.wrapping_sub(known.map_or(0, |known| entry_checksum(key, known)));
+            sum = sum.wrapping_add(now.map_or(0, |now| entry_checksum(key, now)));
             changed.insert(key, now);
         }
         Some(sum)
@@ -129,7 +129,8 @@ impl Map {
     /// effect.
     fn apply(&mut self, delta: Delta, seals: Vec<Seal>) {
         if delta.incarnation != self.mark.incarnation || (delta.from == 0 && delta.to > self.mark.version) {
-            *self = Self { mark: Mark { incarnation: delta.incarnation, version: 0 }, ..Self::default() };
+            *self =
+                Self { mark: MapVersion { incarnation: delta.incarnation, version: 0 }, ..Self::default() };
             // Earlier removals are unknown, so this map cannot build deltas from older versions.
             self.forgotten = if delta.from == 0 { delta.to } else { delta.from };
         }
@@ -168,7 +169,7 @@ impl OwnState {
     /// An empty map. `incarnation` must be higher than in any earlier life of this member.
     #[must_use]
     pub fn new(incarnation: u64) -> Self {
-        Self { map: Map { mark: Mark { incarnation, version: 0 }, ..Map::default() }, signer: None }
+        Self { map: Map { mark: MapVersion { incarnation, version: 0 }, ..Map::default() }, signer: None }
     }
 
     /// Like `new`, but signs its changes so that other members can forward them.
@@ -178,7 +179,7 @@ impl OwnState {
     }
 
     /// Records the map's current checksum. The signature is added lazily, when the change is first sent.
-    fn note(&mut self) {
+    fn record_seal(&mut self) {
         let seal = Seal { sum: self.map.sum, signature: Vec::new() };
         self.map.seals.insert(self.map.mark.version, seal);
     }
@@ -195,7 +196,7 @@ impl OwnState {
         }
         self.map.mark.version += 1;
         self.map.put(key.to_owned(), self.map.mark.version, Arc::new(fact));
-        self.note();
+        self.record_seal();
         true
     }
 
@@ -207,7 +208,7 @@ impl OwnState {
         }
         self.map.mark.version += 1;
         self.map.remember_removal(self.map.mark.version, key.to_owned());
-        self.note();
+        self.record_seal();
         true
     }
 
@@ -231,7 +232,7 @@ impl OwnState {
 
     /// Returns the current incarnation and version.
     #[must_use]
-    pub fn mark(&self) -> Mark {
+    pub fn mark(&self) -> MapVersion {
         self.map.mark
     }
 
@@ -254,14 +255,14 @@ impl OwnState {
             }
         }
         let seals = self.map.seals_of(&delta)?;
-        let chain = if tells_key(&delta) { chain.to_vec() } else { Vec::new() };
+        let chain = if needs_chain(&delta) { chain.to_vec() } else { Vec::new() };
         Some(SealedDelta { owner: signer.owner.clone(), chain, delta, seals })
     }
 }
 
 /// Returns `true` if the delta must carry the owner's certificates, because the receiver may not know its
 /// key.
-fn tells_key(delta: &Delta) -> bool {
+fn needs_chain(delta: &Delta) -> bool {
     delta.from == 0
         || delta.facts.iter().any(|(_, _, fact)| matches!(fact.as_deref(), Some(Fact::Certificate(_))))
 }
@@ -327,7 +328,7 @@ impl View {
 
     /// Returns the known incarnation and version of the map.
     #[must_use]
-    pub fn mark(&self) -> Mark {
+    pub fn mark(&self) -> MapVersion {
         self.map.mark
     }
 
@@ -343,7 +344,7 @@ impl View {
         let delta = self.map.delta(from);
         let seals = self.map.seals_of(&delta)?;
         let chain = match self.certificate() {
-            Some(fact) if tells_key(&delta) => fact.chain.clone(),
+            Some(fact) if needs_chain(&delta) => fact.chain.clone(),
             _ => Vec::new(),
         };
         Some(SealedDelta { owner: self.identity.clone(), chain, delta, seals })
@@ -362,7 +363,7 @@ pub struct Views {
     views: BTreeMap<MemberId, View>,
     /// Members that publish cluster or electorate facts. Indexed because they are few and are queried on
     /// every change.
-    speakers: BTreeSet<MemberId>,
+    cluster_publishers: BTreeSet<MemberId>,
 }
 
 impl Views {
@@ -371,13 +372,13 @@ impl Views {
     /// # Errors
     /// [`StateError`]; the view is unchanged.
     pub fn apply(&mut self, now: BootTime, owner: &Identity, delta: Delta) -> Result<(), StateError> {
-        self.take(now, owner, delta, Vec::new())?;
+        self.merge_delta(now, owner, delta, Vec::new())?;
         self.refresh(now, owner.id);
         Ok(())
     }
 
-    /// Applies what `sealed` adds; that its owner has signed it is checked before ([`verify`]). That it has
-    /// arrived says nothing of how fresh it is, unless it is the owner that tells it.
+    /// Applies a signed delta, which the caller has checked with [`verify`]. The view is marked fresh only if
+    /// the delta came directly from its owner.
     ///
     /// # Errors
     /// [`StateError`]; the view is unchanged.
@@ -385,7 +386,7 @@ impl Views {
         &mut self,
         now: BootTime,
         sealed: SealedDelta,
-        own_words: bool,
+        from_owner: bool,
     ) -> Result<(), StateError> {
         let SealedDelta { owner, delta, seals, .. } = sealed;
         if let Some(last) = seals.last() {
@@ -395,8 +396,8 @@ impl Views {
                 return Err(StateError::Incomplete { member: owner.id, to: delta.to });
             }
         }
-        self.take(now, &owner, delta, seals)?;
-        if own_words {
+        self.merge_delta(now, &owner, delta, seals)?;
+        if from_owner {
             self.refresh(now, owner.id);
         }
         Ok(())
@@ -404,14 +405,14 @@ impl Views {
 
     /// Returns `true` if the delta contains anything new. Other deltas need not be verified.
     #[must_use]
-    pub fn brings_news(&self, owner: MemberId, delta: &Delta) -> bool {
+    pub fn is_newer(&self, owner: MemberId, delta: &Delta) -> bool {
         self.views.get(&owner).is_none_or(|view| {
             let have = view.mark();
             delta.incarnation != have.incarnation || delta.to > have.version
         })
     }
 
-    fn take(
+    fn merge_delta(
         &mut self,
         now: BootTime,
         owner: &Identity,
@@ -443,9 +444,9 @@ impl Views {
         });
         view.map.apply(delta, seals);
         if view.cluster().is_some() || view.electorate().is_some() {
-            self.speakers.insert(member);
+            self.cluster_publishers.insert(member);
         } else {
-            self.speakers.remove(&member);
+            self.cluster_publishers.remove(&member);
         }
         Ok(())
     }
@@ -470,13 +471,13 @@ impl Views {
     /// Forgets a member.
     pub fn forget(&mut self, member: MemberId) {
         self.views.remove(&member);
-        self.speakers.remove(&member);
+        self.cluster_publishers.remove(&member);
     }
 
     /// Returns the views that contain cluster or electorate facts, including those of former leads that have
     /// not retracted them.
-    pub fn speakers(&self) -> impl Iterator<Item = &View> {
-        self.speakers.iter().filter_map(|member| self.views.get(member))
+    pub fn cluster_publishers(&self) -> impl Iterator<Item = &View> {
+        self.cluster_publishers.iter().filter_map(|member| self.views.get(member))
     }
 
     /// All views.

@@ -88,7 +88,7 @@ fn text(
 }
 
 /// Returns one entry's contribution to the map's checksum.
-pub(super) fn share(key: &str, version: u64) -> u64 {
+pub(super) fn entry_checksum(key: &str, version: u64) -> u64 {
     let mut hash = Sha256::new();
     hash.update(version.to_le_bytes());
     hash.update(key.as_bytes());

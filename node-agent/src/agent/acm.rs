@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::acm::access::{heard_tokens_child, spread_api};
+use codeco_actors::acm::access::{publish_api_address, token_sync_child};
 use codeco_actors::acm::answers::MemberFleet;
 use codeco_actors::acm::api::{ApiTokens, Refusals};
-use codeco_actors::acm::clusters::tell_home;
+use codeco_actors::acm::clusters::update_home;
 use codeco_actors::acm::home::{HomeRef, home_child};
 use codeco_actors::acm::serve::serve_api;
-use codeco_actors::process::{Faults, Member, Pace, following_child};
+use codeco_actors::process::{Faults, IntervalBounds, Member, change_driven_child};
 use codeco_actors::supervision::{ChildSpec, Policy};
 use futures::FutureExt as _;
 use tokio::net::TcpListener;
@@ -27,7 +27,7 @@ const TOKENS_FILE: &str = "hub-tokens.json";
 /// Opens the store of API tokens that this node has learned from hubs.
 pub(super) fn tokens(state: &Path) -> Result<Arc<ApiTokens>, AgentError> {
     let path = state.join(TOKENS_FILE);
-    let opened = ApiTokens::open_heard(&path);
+    let opened = ApiTokens::open_cache(&path);
     opened
         .map(Arc::new)
         .map_err(|e| AgentError::State { path: path.display().to_string(), detail: e.to_string() })
@@ -44,15 +44,16 @@ pub(super) fn children(
     let (home, home_ref) = home_child(&config.state, member, seed, policy);
     let (clusters, _) = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
-        let pace = Pace { least: Duration::from_millis(100), most: Duration::from_secs(1) };
-        let follows = vec![member.commons.follow_known(), member.commons.sessions.follow()];
-        following_child("clusters", policy, pace, follows, move || {
-            tell_home(&member.commons, &home);
+        let pace = IntervalBounds { min: Duration::from_millis(100), max: Duration::from_secs(1) };
+        let follows =
+            vec![member.commons.subscribe_fleet_changes(), member.commons.sessions.subscribe_changes()];
+        change_driven_child("clusters", policy, pace, follows, move || {
+            update_home(&member.commons, &home);
             async { Ok(()) }.boxed()
         })
     };
-    let (heard, _) = heard_tokens_child(member, tokens, policy);
-    (vec![home, clusters, heard], home_ref)
+    let (token_sync, _) = token_sync_child(member, tokens, policy);
+    (vec![home, clusters, token_sync], home_ref)
 }
 
 /// Starts the API server, if an API address is configured.
@@ -68,7 +69,7 @@ pub(super) async fn serve(
     let listener = TcpListener::bind(address)
         .await
         .map_err(|source| AgentError::Api { address, detail: source.to_string() })?;
-    spread_api(member, listener.local_addr().unwrap_or(address));
+    publish_api_address(member, listener.local_addr().unwrap_or(address));
     let slot = member.commons.transport.credentials_slot();
     let fleet =
         Arc::new(MemberFleet { member: Arc::clone(member), home, registrar: None, faults, authority: None });

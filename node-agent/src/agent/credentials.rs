@@ -41,7 +41,7 @@ pub enum EnrolError {
     Journal(#[from] JournalError),
     /// The journals of the state folder's previous member could not be moved aside.
     #[error("the journals of the member that had this folder before cannot be set aside: {0}")]
-    Former(std::io::Error),
+    PreviousJournals(std::io::Error),
     /// The certificate does not belong to a node.
     #[error("the certificate in {0} is not a node's")]
     NotANode(String),
@@ -62,7 +62,7 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { MemberKey::generate()? };
     key.save(&key_path)?;
     let (credentials, founds) = join(config, clock, &token, &key).await?;
-    super::swm::set_journals_aside(&config.state).map_err(EnrolError::Former)?;
+    super::swm::set_journals_aside(&config.state).map_err(EnrolError::PreviousJournals)?;
     if founds {
         // Found the electorate before saving the certificate: a node with a certificate never joins again, so
         // a crash in between would leave the cluster without an electorate.

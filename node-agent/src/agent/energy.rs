@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use codeco_actors::clock::{boot_now, wall_now};
 use codeco_actors::energy::{
-    BODY_MAX, Drawn, Meter, News, PodName, PowerRange, Reading, Run, power_at, read_kepler,
+    BODY_MAX, EnergyThrottle, Meter, MeteredReplica, NodeConsumption, PodName, PowerRange, Reading, power_at,
+    read_kepler,
 };
 use codeco_actors::pdlc::sampler::Sampler;
 use codeco_actors::process::{ConfigError, Member, Metric, MetricKind, periodic_child};
@@ -76,7 +77,7 @@ impl EnergyConfig {
 }
 
 /// Parses the idle and full-load power from a node's labels.
-pub(super) fn declared_by(labels: &[(String, String)]) -> Option<(MilliWatts, MilliWatts)> {
+pub(super) fn power_from_labels(labels: &[(String, String)]) -> Option<(MilliWatts, MilliWatts)> {
     let (_, text) = labels.iter().find(|(key, _)| key == POWER_LABEL)?;
     let watts = |part: &str| part.parse::<u32>().ok().map(|watts| MilliWatts(u64::from(watts) * 1_000));
     let range = text.split_once('-').and_then(|(idle, full)| Some((watts(idle)?, watts(full)?)));
@@ -92,15 +93,15 @@ pub(super) fn declared_by(labels: &[(String, String)]) -> Option<(MilliWatts, Mi
 }
 
 /// The source of energy readings.
-enum Origin {
+enum EnergyReader {
     Kepler(ureq::Agent, String),
     Rapl(Registers),
     Curve(MilliWatts, MilliWatts),
     /// No source is available; holds the reason.
-    Nowhere(String),
+    Unavailable(String),
 }
 
-impl Origin {
+impl EnergyReader {
     fn find(config: &AgentConfig) -> Self {
         if let Some(address) = &config.energy.kepler {
             let agent = ureq::Agent::config_builder()
@@ -118,7 +119,7 @@ impl Origin {
         match (registers, config.power) {
             (Ok(registers), _) => Self::Rapl(registers),
             (Err(_), Some((idle, full))) => Self::Curve(idle, full),
-            (Err(why), None) => Self::Nowhere(format!(
+            (Err(why), None) => Self::Unavailable(format!(
                 "no --kepler is named, the processor's energy registers cannot be read ({why}), and no --power-watts are \
                  declared"
             )),
@@ -130,7 +131,7 @@ impl Origin {
             Self::Kepler(..) => Some(EnergySource::Kepler),
             Self::Rapl(_) => Some(EnergySource::Rapl),
             Self::Curve(..) => Some(EnergySource::Curve),
-            Self::Nowhere(_) => None,
+            Self::Unavailable(_) => None,
         }
     }
 }
@@ -138,22 +139,22 @@ impl Origin {
 struct State {
     meter: Meter,
     range: PowerRange,
-    news: News,
+    news: EnergyThrottle,
     sampler: Sampler,
     /// Time of the last save of the accounts.
     saved: Option<BootTime>,
     /// Most recent power reading.
     power: Option<MilliWatts>,
     /// The idle and full-load power reported to placement.
-    told_range: Option<(MilliWatts, MilliWatts)>,
+    reported_range: Option<(MilliWatts, MilliWatts)>,
     /// The reason why there is no current reading; empty if there is none.
-    trouble: String,
+    last_error: String,
     failures: u64,
 }
 
 /// The energy accounting of this node.
 pub(super) struct Energy {
-    origin: Origin,
+    origin: EnergyReader,
     declared: Option<(MilliWatts, MilliWatts)>,
     rapl: Option<PathBuf>,
     path: PathBuf,
@@ -167,27 +168,27 @@ impl Energy {
     pub(super) fn open(config: &AgentConfig) -> Arc<Self> {
         let path = config.state.join("energy");
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        let meter = kept(&path).unwrap_or_else(|why| {
+        let meter = load_meter(&path).unwrap_or_else(|why| {
             tracing::warn!(path = %path.display(), %why, "accounts of energy begin anew");
             Meter::default()
         });
-        let origin = Origin::find(config);
-        if let Origin::Nowhere(why) = &origin {
+        let origin = EnergyReader::find(config);
+        if let EnergyReader::Unavailable(why) = &origin {
             tracing::info!(%why, "the energy of this node is unknown");
         }
         let trouble = match &origin {
-            Origin::Nowhere(why) => why.clone(),
+            EnergyReader::Unavailable(why) => why.clone(),
             _ => String::new(),
         };
         let state = State {
             meter: meter.resume(boot.trim()),
             range: PowerRange::default(),
-            news: News::default(),
+            news: EnergyThrottle::default(),
             sampler: Sampler::new(config.load_replay.clone()),
             saved: None,
             power: None,
-            told_range: None,
-            trouble,
+            reported_range: None,
+            last_error: trouble,
             failures: 0,
         };
         Arc::new(Self {
@@ -203,11 +204,11 @@ impl Energy {
     }
 
     /// Converts a running replica to its entry for the accounts.
-    fn run(&self, replica: &RunningReplica) -> Run {
+    fn accounted_run(&self, replica: &RunningReplica) -> MeteredReplica {
         let workload = &replica.workload;
         let spec = &workload.spec;
         let counted = self.pods && self.origin.source() == Some(EnergySource::Kepler);
-        Run {
+        MeteredReplica {
             app: workload.replica.app,
             name: (spec.namespace.to_string(), spec.app.to_string()),
             cpu: spec.resources.cpu,
@@ -216,34 +217,34 @@ impl Energy {
     }
 
     /// Reads the source once, blocking. Returns a fact if there is a change worth publishing.
-    fn look(&self, runs: Vec<Run>, capacity: MilliCpu) -> Option<EnergyFact> {
+    fn sample(&self, runs: Vec<MeteredReplica>, capacity: MilliCpu) -> Option<EnergyFact> {
         let now = boot_now();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let state = &mut *state;
         let load = state.sampler.sample(wall_now().0 / self.load_step_ms.max(1)).map(|(cpu, _)| cpu);
         match self.read(state, now, load, runs, capacity) {
             Ok(Some(reading)) => {
-                state.power = state.meter.take(&reading);
-                state.trouble.clear();
+                state.power = state.meter.record(&reading);
+                state.last_error.clear();
                 if let (Some(power), Some(load)) = (state.power, load)
                     && reading.source != EnergySource::Curve
                 {
                     state.range.learn(load, power);
-                    state.told_range = state.range.tell(self.declared);
+                    state.reported_range = state.range.estimate(self.declared);
                 }
                 self.save(state, now);
             }
             Ok(None) => {}
             Err(trouble) => {
-                if state.trouble != trouble {
+                if state.last_error != trouble {
                     tracing::warn!(%trouble, "energy was not read; what is counted meanwhile is not lost");
                 }
-                (state.trouble, state.power) = (trouble, None);
+                (state.last_error, state.power) = (trouble, None);
                 state.failures += 1;
             }
         }
         let fact = self.fact(state);
-        state.news.worth(now, &fact).then_some(fact)
+        state.news.should_publish(now, &fact).then_some(fact)
     }
 
     fn read(
@@ -251,36 +252,36 @@ impl Energy {
         state: &State,
         at: BootTime,
         load: Option<f64>,
-        runs: Vec<Run>,
+        runs: Vec<MeteredReplica>,
         capacity: MilliCpu,
     ) -> Result<Option<Reading>, String> {
         let Some(source) = self.origin.source() else { return Ok(None) };
         let mut pods = Default::default();
         let node = match &self.origin {
-            Origin::Kepler(agent, address) => {
+            EnergyReader::Kepler(agent, address) => {
                 let failed = |error: &dyn std::fmt::Display| format!("Kepler at {address}: {error}");
                 let mut answer = agent.get(address).call().map_err(|e| failed(&e))?;
                 let body = BufReader::new(answer.body_mut().with_config().limit(BODY_MAX).reader());
                 let wanted = |pod: &PodName| {
-                    state.meter.follows(pod) || runs.iter().any(|run| run.pod.as_ref() == Some(pod))
+                    state.meter.is_tracking(pod) || runs.iter().any(|run| run.pod.as_ref() == Some(pod))
                 };
-                let largest = |zone: &str| rapl::largest(self.rapl.as_deref()?, zone);
+                let largest = |zone: &str| rapl::max_energy_range(self.rapl.as_deref()?, zone);
                 let found = read_kepler(body, wanted, largest).map_err(|e| failed(&e))?;
                 if !found.has_pods && runs.iter().any(|run| run.pod.is_some()) {
                     return Err(failed(&"it tells of no pods: add `pod` to its metricsLevel"));
                 }
                 pods = found.pods;
-                Drawn::Counted(found.zones)
+                NodeConsumption::Counters(found.zones)
             }
-            Origin::Rapl(registers) => Drawn::Counted(registers.read()?),
-            Origin::Curve(idle, full) => {
+            EnergyReader::Rapl(registers) => NodeConsumption::Counters(registers.read()?),
+            EnergyReader::Curve(idle, full) => {
                 // The first sample only sets the baseline for measuring the load.
                 let Some(load) = load else { return Ok(None) };
-                Drawn::Power(power_at(*idle, *full, load))
+                NodeConsumption::Power(power_at(*idle, *full, load))
             }
-            Origin::Nowhere(_) => return Ok(None),
+            EnergyReader::Unavailable(_) => return Ok(None),
         };
-        Ok(Some(Reading { at, source, node, pods, runs, capacity }))
+        Ok(Some(Reading { at, source, node, pods, replicas: runs, capacity }))
     }
 
     fn save(&self, state: &mut State, now: BootTime) {
@@ -302,9 +303,9 @@ impl Energy {
         let idle = |idle| self.declared.is_none().then_some(idle);
         EnergyFact {
             source: self.origin.source(),
-            trouble: state.trouble.clone(),
+            trouble: state.last_error.clone(),
             power: state.power,
-            range: state.told_range.map(|(low, full)| (idle(low), full)),
+            range: state.reported_range.map(|(low, full)| (idle(low), full)),
             node: state.meter.node().map(|(_, energy)| energy).sum(),
             apps: state
                 .meter
@@ -319,7 +320,7 @@ impl Energy {
     pub(super) fn metrics(&self) -> Vec<Metric> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let metric = |name, help, kind, samples| Metric { name, help, kind, samples };
-        let from = |source: EnergySource| ("source", source.word().to_owned());
+        let from = |source: EnergySource| ("source", source.as_str().to_owned());
         let power = self.origin.source().zip(state.power);
         let power = power.map(|(source, power)| (vec![from(source)], power.as_f64() / 1e3));
         let node = state.meter.node().map(|(source, energy)| (vec![from(source)], energy.joules()));
@@ -362,7 +363,7 @@ impl Energy {
 }
 
 /// Loads the last saved accounts.
-fn kept(path: &Path) -> Result<Meter, String> {
+fn load_meter(path: &Path) -> Result<Meter, String> {
     let Ok(file) = File::open(path) else { return Ok(Meter::default()) };
     let mut bytes = Vec::new();
     let limit = (Meter::MAX_LEN + wire::ENVELOPE_LEN + 1) as u64;
@@ -372,7 +373,7 @@ fn kept(path: &Path) -> Result<Meter, String> {
 
 /// Builds the actor that samples energy, publishes it as a fact, and sends the node's power range to the
 /// ledger.
-pub(super) fn energy(
+pub(super) fn energy_child(
     config: &AgentConfig,
     energy: &Arc<Energy>,
     member: &Arc<Member>,
@@ -389,14 +390,14 @@ pub(super) fn energy(
             // Skip this sample if the running replicas are unknown. The next sample covers the gap.
             let Ok(running) = workloads.runtime.list().await else { return Ok(()) };
             let running = running.iter().filter(|replica| !replica.phase.is_ended());
-            let runs = running.map(|replica| energy.run(replica)).collect();
+            let runs = running.map(|replica| energy.accounted_run(replica)).collect();
             let capacity = member.fact().node.map_or(energy.capacity, |node| node.capacity.cpu);
             let shared = Arc::clone(&energy);
-            let news = tokio::task::spawn_blocking(move || shared.look(runs, capacity));
+            let news = tokio::task::spawn_blocking(move || shared.sample(runs, capacity));
             if let Some(fact) = news.await.map_err(|e| e.to_string())? {
                 member.commons.publish_fact(&FactKey::Energy, Fact::Energy(Box::new(fact)));
             }
-            let range = energy.state.lock().unwrap_or_else(PoisonError::into_inner).told_range;
+            let range = energy.state.lock().unwrap_or_else(PoisonError::into_inner).reported_range;
             if let Some((idle, full)) = range {
                 // A restarting ledger misses this message and gets the next one.
                 let _ = ledger.try_send(CoreMessage::Input(LedgerInput::Power(idle, full)));
@@ -425,8 +426,8 @@ mod tests {
 
     #[test]
     fn power_declared_by_a_label_counts_if_it_is_one() {
-        let declared = |text: &str| declared_by(&[(POWER_LABEL.to_owned(), text.to_owned())]);
+        let declared = |text: &str| power_from_labels(&[(POWER_LABEL.to_owned(), text.to_owned())]);
         assert_eq!(declared("60-180"), Some((MilliWatts(60_000), MilliWatts(180_000))));
-        assert_eq!([declared("180-60"), declared("60"), declared("a-b"), declared_by(&[])], [None; 4]);
+        assert_eq!([declared("180-60"), declared("60"), declared("a-b"), power_from_labels(&[])], [None; 4]);
     }
 }

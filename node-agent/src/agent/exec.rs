@@ -17,20 +17,20 @@ use tokio::time::timeout;
 const SESSIONS_MAX: usize = 8;
 /// Maximum bytes of each output stream per response. A command that writes more blocks until the next
 /// request.
-const PIECE_LEN: usize = 64 << 10;
+const CHUNK_LEN: usize = 64 << 10;
 /// Maximum time that a request waits for output.
 const OUTPUT_WAIT: Duration = Duration::from_millis(500);
 /// A command whose output is not fetched for this long is stopped.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 
-type Questions = mpsc::Sender<oneshot::Sender<ExecView>>;
+type OutputRequests = mpsc::Sender<oneshot::Sender<ExecView>>;
 
 /// The running commands.
 #[derive(Default)]
-pub(super) struct Sessions(Mutex<BTreeMap<u32, Questions>>);
+pub(super) struct Sessions(Mutex<BTreeMap<u32, OutputRequests>>);
 
 impl Sessions {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<u32, Questions>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<u32, OutputRequests>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -70,7 +70,7 @@ async fn serve(session: u32, mut child: Child, mut asked: mpsc::Receiver<oneshot
     let (mut out_open, mut err_open) = (true, true);
     while let Ok(Some(answer)) = timeout(ABANDONED_AFTER, asked.recv()).await {
         let (mut out, mut err, mut exit_code) =
-            (Vec::with_capacity(PIECE_LEN), Vec::with_capacity(PIECE_LEN), None);
+            (Vec::with_capacity(CHUNK_LEN), Vec::with_capacity(CHUNK_LEN), None);
         let piece = async {
             while out.is_empty() && err.is_empty() && exit_code.is_none() {
                 tokio::select! {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use codeco_actors::acm::apps::page;
-use codeco_actors::evidence::Note;
+use codeco_actors::evidence::NewEvent;
 use codeco_actors::fabric::{InspectRequest, Inspector, LinksMessage};
 use codeco_actors::process::{Faults, Member, check_up};
 use codeco_actors::supervision::ChildRef;
 use codeco_actors::swm::actor::{CoreMessage, ask};
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::lead::Lead;
-use codeco_placement::ledger::{LedgerInput, Upkeep};
+use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::api::{EventType, ExecStep, LogMark};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, ReplicaId};
 use codeco_protocol::token::Term;
@@ -30,12 +30,12 @@ pub(super) struct AgentInspector {
     pub(super) rebalancer: Arc<Rebalancer>,
     pub(super) sessions: super::exec::Sessions,
     /// Notified when this node must stop permanently.
-    pub(super) leaves: Arc<tokio::sync::Notify>,
+    pub(super) leave_requested: Arc<tokio::sync::Notify>,
 }
 
 /// Delay between accepting a leave request and shutting down, so that the response is sent before the
 /// connection closes.
-const FAREWELL: std::time::Duration = std::time::Duration::from_millis(300);
+const LEAVE_DELAY: std::time::Duration = std::time::Duration::from_millis(300);
 
 #[async_trait]
 impl Inspector for AgentInspector {
@@ -75,7 +75,7 @@ impl Inspector for AgentInspector {
                 self.faults.panic(&actor, times).map(|()| Vec::new())
             }
             InspectRequest::Apps(after) => {
-                let home = self.member.commons.post.home().ok_or("this member has no home yet")?;
+                let home = self.member.commons.router.home().ok_or("this member has no home yet")?;
                 let pages =
                     ask(&home, move |home, _, _| page(home, after)).await.map_err(|e| e.to_string())?;
                 codeco_protocol::wire::encode(&pages).map_err(|e| e.to_string())
@@ -86,7 +86,7 @@ impl Inspector for AgentInspector {
                 self.unenrol(node, forced).await
             }
             InspectRequest::Forget(member)
-                if from.is_hub() || *from == self.member.commons.own || self.leads(from) =>
+                if from.is_hub() || *from == self.member.commons.own || self.is_lead(from) =>
             {
                 self.links
                     .send(LinksMessage::Forget(member))
@@ -103,15 +103,15 @@ impl Inspector for AgentInspector {
                 serde_json::to_vec(&check_up(&self.member).await).map_err(|e| e.to_string())
             }
             InspectRequest::Shadow => self.shadow(),
-            InspectRequest::Upkeep(upkeep) => self.set_upkeep(upkeep).await,
+            InspectRequest::Maintenance(upkeep) => self.set_upkeep(upkeep).await,
             InspectRequest::ReleaseBrake if from.is_hub() || of_ours => self.release_brake().await,
             InspectRequest::ReleaseBrake => {
                 Err("only hubs and members of the same cluster may release the brake".into())
             }
             // A preview changes nothing, and the sender acts on behalf of an operator.
             InspectRequest::Rebalance { apply, moves } => {
-                let told = self.rebalancer.rebalance(apply, moves).await?;
-                serde_json::to_vec(&told).map_err(|e| e.to_string())
+                let plan = self.rebalancer.rebalance(apply, moves).await?;
+                serde_json::to_vec(&plan).map_err(|e| e.to_string())
             }
             InspectRequest::ReplaceElectorate { version, term } if from.is_hub() => {
                 self.replace_electorate(version, term).await
@@ -130,38 +130,39 @@ impl Inspector for AgentInspector {
 
 impl AgentInspector {
     fn shadow(&self) -> Result<Vec<u8>, String> {
-        let office = self.workloads.office.get().ok_or("runs no pods of Kubernetes")?;
+        let office = self.workloads.lead_scheduler.get().ok_or("runs no pods of Kubernetes")?;
         let shadow = office.shadow().ok_or("has looked at no pods of others yet")?;
         serde_json::to_vec(&shadow).map_err(|e| e.to_string())
     }
 
-    async fn set_upkeep(&self, upkeep: Upkeep) -> Result<Vec<u8>, String> {
+    async fn set_upkeep(&self, upkeep: Maintenance) -> Result<Vec<u8>, String> {
         let ledger = self.workloads.ledger.get().ok_or("the node's ledger does not run yet")?;
-        let told = ask(ledger, move |ledger, now, out| ledger.handle(now, LedgerInput::Upkeep(upkeep), out));
-        told.await.map(|()| Vec::new()).map_err(|e| format!("it is not known whether that was taken: {e}"))
+        let reply =
+            ask(ledger, move |ledger, now, out| ledger.handle(now, LedgerInput::Maintenance(upkeep), out));
+        reply.await.map(|()| Vec::new()).map_err(|e| format!("it is not known whether that was taken: {e}"))
     }
 
     /// Stops this node permanently. Refused unless it is drained and empty, so that leaving never causes
     /// replicas to move.
     async fn leave(&self) -> Result<Vec<u8>, String> {
         let ledger = self.workloads.ledger.get().ok_or("the node's ledger does not run yet")?;
-        let told = ask(ledger, |ledger, _, _| (ledger.upkeep(), ledger.held_briefs().len()));
-        let (upkeep, held) = told.await.map_err(|e| format!("it is not known what it has left: {e}"))?;
+        let reply = ask(ledger, |ledger, _, _| (ledger.maintenance(), ledger.held_briefs().len()));
+        let (upkeep, held) = reply.await.map_err(|e| format!("it is not known what it has left: {e}"))?;
         match (upkeep, held) {
-            (Upkeep::Draining, 0) => {}
-            (Upkeep::Draining, held) => return Err(format!("it still has {held} replicas to be moved")),
+            (Maintenance::Draining, 0) => {}
+            (Maintenance::Draining, held) => return Err(format!("it still has {held} replicas to be moved")),
             _ => return Err("it is not drained, so it may be given work".to_owned()),
         }
-        self.member.events.tell(Note {
+        self.member.events.record(NewEvent {
             kind: EventType::Normal,
             reason: "NodeLeaves",
             object_kind: "Node",
             object: format!("{}/{}", self.cluster, self.member.name),
             message: "an operator has it stop for good".to_owned(),
         });
-        let leaves = Arc::clone(&self.leaves);
+        let leaves = Arc::clone(&self.leave_requested);
         tokio::spawn(async move {
-            tokio::time::sleep(FAREWELL).await;
+            tokio::time::sleep(LEAVE_DELAY).await;
             leaves.notify_one();
         });
         Ok(Vec::new())
@@ -169,30 +170,32 @@ impl AgentInspector {
 
     async fn replace_electorate(&self, version: u64, term: Term) -> Result<Vec<u8>, String> {
         let input = ElectorInput::Impose { version, term };
-        let told = ask(&self.elector, move |elector, now, out| elector.handle(now, input, out));
-        told.await.map(|()| Vec::new()).map_err(|e| format!("it is not known whether that was taken: {e}"))
+        let reply = ask(&self.elector, move |elector, now, out| elector.handle(now, input, out));
+        reply.await.map(|()| Vec::new()).map_err(|e| format!("it is not known whether that was taken: {e}"))
     }
 
     /// Passes an operator's confirmation that the missing nodes are gone to the lead in this process.
     async fn release_brake(&self) -> Result<Vec<u8>, String> {
-        let told = ask(&self.elector, |elector, now, out| elector.command(now, out, Lead::release_brake));
-        told.await
+        let reply = ask(&self.elector, |elector, now, out| elector.command(now, out, Lead::release_brake));
+        reply
+            .await
             .map_err(|e| format!("it is not known whether that was taken: {e}"))?
             .ok_or("this node does not lead its cluster")?
             .map(|held| u64::try_from(held).unwrap_or(u64::MAX).to_le_bytes().to_vec())
             .map_err(|e| e.to_string())
     }
 
-    fn leads(&self, member: &Identity) -> bool {
+    fn is_lead(&self, member: &Identity) -> bool {
         self.member.fact().lead == Some(member.id)
     }
 
     /// Asks the lead in this process to forget a node.
     async fn unenrol(&self, node: MemberId, forced: bool) -> Result<Vec<u8>, String> {
-        let told = ask(&self.elector, move |elector, now, out| {
+        let reply = ask(&self.elector, move |elector, now, out| {
             elector.command(now, out, |lead, now, out| lead.forget(now, node, forced, out))
         });
-        told.await
+        reply
+            .await
             .map_err(|e| format!("it is not known whether that was taken: {e}"))?
             .ok_or("this node does not lead its cluster")?
             .map(|()| Vec::new())
@@ -229,11 +232,11 @@ impl AgentInspector {
         let view = match step {
             ExecStep::Session(session) => self.sessions.fetch(session).await?,
             ExecStep::Command(command) => {
-                let mut words = self.workloads.runtime.entry_to(&self.running(replica).await?)?;
+                let mut words = self.workloads.runtime.exec_prefix(&self.running(replica).await?)?;
                 words.extend(command.into_iter().map(Into::into));
                 let object = self.member.replica_name(replica);
                 let message = "an operator runs a command in it".to_owned();
-                self.member.events.tell(Note {
+                self.member.events.record(NewEvent {
                     kind: EventType::Normal,
                     reason: "Exec",
                     object_kind: "Replica",

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::evidence::Note;
-use codeco_actors::pdlc::history::{FINE_PER_STEP, History, Measured, thousandths};
-use codeco_actors::pdlc::judge::{Judge, JudgeNote, Learning, Seen};
+use codeco_actors::evidence::NewEvent;
+use codeco_actors::pdlc::evaluator::{EvaluatorNote, ForecastEvaluator, Learning, NodeLoadSummary};
+use codeco_actors::pdlc::history::{FINE_PER_STEP, History, LoadSample, thousandths};
 use codeco_actors::pdlc::sampler::Sampler;
-use codeco_actors::pdlc::store::{HistoryFile, keep_model, kept_model};
+use codeco_actors::pdlc::store::{HistoryFile, load_model, save_model};
 use codeco_actors::process::{Member, PeriodicMessage, periodic_child};
 use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_actors::swm::actor::CoreMessage;
@@ -23,14 +23,14 @@ use codeco_protocol::units::{Micros, WallTime};
 use futures::FutureExt as _;
 
 use super::options::AgentConfig;
-use super::watch::{AgentWatcher, Seat};
+use super::watch::{AgentWatcher, ElectorStatus};
 
 /// Minimum interval between polls.
-const LOOK_MIN: Duration = Duration::from_millis(20);
+const POLL_MIN: Duration = Duration::from_millis(20);
 /// Maximum interval between polls of the other nodes' load summaries.
-const LOOK_MAX: Duration = Duration::from_secs(5);
+const POLL_MAX: Duration = Duration::from_secs(5);
 /// Validity of advice, in poll intervals.
-const ADVICE_LOOKS: u64 = 4;
+const ADVICE_POLLS: u64 = 4;
 /// Minimum validity of advice, so that a busy machine is not mistaken for a dead forecaster.
 const ADVICE_MIN: Micros = Micros::from_secs(3);
 
@@ -47,24 +47,24 @@ pub(super) fn children(
     elector: &ElectorRef,
     policy: Policy,
 ) -> Vec<Child> {
-    let judge = Judge::new(config.learning, cluster.clone(), config.load_step_ms, wall_now());
+    let judge = ForecastEvaluator::new(config.learning, cluster.clone(), config.load_step_ms, wall_now());
     let elector = elector.clone();
-    let pdlc = pdlc(config, judge, member, watcher.seat(), elector, policy);
+    let pdlc = pdlc_child(config, judge, member, watcher.elector_status(), elector, policy);
     if config.learning == Learning::Off {
         // This actor then only publishes that learning is off, while this node is the lead.
         return vec![("pdlc", pdlc)];
     }
-    vec![("load", load(config, member, policy)), ("pdlc", pdlc)]
+    vec![("load", load_child(config, member, policy)), ("pdlc", pdlc)]
 }
 
-struct Meter {
+struct LoadRecorder {
     sampler: Sampler,
     history: History,
     file: Option<HistoryFile>,
-    told: u64,
+    published: u64,
 }
 
-impl Meter {
+impl LoadRecorder {
     fn new(config: &AgentConfig) -> Self {
         let path = config.state.join("load-history");
         let (file, history) = match HistoryFile::open(&path, config.load_step_ms) {
@@ -74,15 +74,15 @@ impl Meter {
                 (None, History::new(config.load_step_ms))
             }
         };
-        Self { sampler: Sampler::new(config.load_replay.clone()), history, file, told: 0 }
+        Self { sampler: Sampler::new(config.load_replay.clone()), history, file, published: 0 }
     }
 
     /// Takes a sample. Returns the load summary if it has changed since it was last published.
-    fn look(&mut self, now: WallTime, member: &Member) -> Option<LoadFact> {
+    fn sample(&mut self, now: WallTime, member: &Member) -> Option<LoadFact> {
         let measured = self.sampler.sample(self.history.step_of(now));
         if let Some((cpu, memory)) = measured.and_then(|(c, m)| Some((thousandths(c)?, thousandths(m)?))) {
-            let (promised_cpu, promised_memory) = promised(member).unwrap_or_default();
-            let measured = Measured { cpu, memory, promised_cpu, promised_memory };
+            let (promised_cpu, promised_memory) = reserved_shares(member).unwrap_or_default();
+            let measured = LoadSample { cpu, memory, promised_cpu, promised_memory };
             let writes = self.history.add(now, measured);
             if let Some(file) = &self.file
                 && let Err(error) = file.write(&writes)
@@ -91,32 +91,32 @@ impl Meter {
                 self.file = None;
             }
         }
-        let fact = self.history.summary(now).filter(|fact| fact.newest != self.told)?;
-        self.told = fact.newest;
+        let fact = self.history.summary(now).filter(|fact| fact.newest != self.published)?;
+        self.published = fact.newest;
         Some(fact)
     }
 }
 
-fn promised(member: &Member) -> Option<(u16, u16)> {
+fn reserved_shares(member: &Member) -> Option<(u16, u16)> {
     let node = member.fact().node?;
     let share = |all: f64, free: f64| thousandths((all - free) / all);
     let cpu = share(node.capacity.cpu.as_f64(), node.free.cpu.as_f64())?;
     Some((cpu, share(node.capacity.memory.as_f64(), node.free.memory.as_f64())?))
 }
 
-fn load(
+fn load_child(
     config: &AgentConfig,
     member: &Arc<Member>,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
-    let period = Duration::from_millis(u64::from(config.load_step_ms) / FINE_PER_STEP).max(LOOK_MIN);
-    let (meter, member) = (Arc::new(Mutex::new(Meter::new(config))), Arc::clone(member));
+    let period = Duration::from_millis(u64::from(config.load_step_ms) / FINE_PER_STEP).max(POLL_MIN);
+    let (meter, member) = (Arc::new(Mutex::new(LoadRecorder::new(config))), Arc::clone(member));
     periodic_child("load", policy, period, move || {
         let (meter, member) = (Arc::clone(&meter), Arc::clone(&member));
         async move {
             // Blocking is acceptable: reads of /proc and writes to the page cache are short, and the lock is
             // uncontended.
-            let news = meter.lock().unwrap_or_else(PoisonError::into_inner).look(wall_now(), &member);
+            let news = meter.lock().unwrap_or_else(PoisonError::into_inner).sample(wall_now(), &member);
             if let Some(fact) = news {
                 member.commons.publish_fact(&FactKey::Load, Fact::Load(Box::new(fact)));
             }
@@ -127,14 +127,14 @@ fn load(
 }
 
 /// The newest model known to this node, either published by a hub or loaded from disk.
-struct Shelf {
+struct ModelStore {
     path: PathBuf,
     best: Option<ModelFact>,
 }
 
-impl Shelf {
+impl ModelStore {
     fn open(path: &Path) -> Self {
-        let best = kept_model(path).unwrap_or_else(|why| {
+        let best = load_model(path).unwrap_or_else(|why| {
             tracing::warn!(%why, "the model kept on disk is not used");
             None
         });
@@ -143,7 +143,7 @@ impl Shelf {
 
     /// Returns the newest model; only hubs publish models. A corrupt model is returned, so that the judge
     /// reports it, but is not stored.
-    fn look(&mut self, member: &Member) -> Option<ModelFact> {
+    fn refresh(&mut self, member: &Member) -> Option<ModelFact> {
         let have = self.best.as_ref().map_or(0, |fact| fact.version);
         let newer = member.commons.with_views(|views| {
             let hubs = views.iter().filter(|view| view.identity.is_hub());
@@ -152,7 +152,7 @@ impl Shelf {
         });
         let Some(newer) = newer else { return self.best.clone() };
         if codeco_actors::pdlc::forecaster::Forecaster::decode(&newer).is_ok() {
-            if let Err(error) = keep_model(&self.path, &newer) {
+            if let Err(error) = save_model(&self.path, &newer) {
                 tracing::warn!(%error, "the model is not kept on disk");
             }
             self.best = Some(newer.clone());
@@ -161,27 +161,27 @@ impl Shelf {
     }
 }
 
-fn pdlc(
+fn pdlc_child(
     config: &AgentConfig,
-    judge: Judge,
+    judge: ForecastEvaluator,
     member: &Arc<Member>,
-    seat: Arc<Seat>,
+    seat: Arc<ElectorStatus>,
     elector: ElectorRef,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let step = Duration::from_millis(config.load_step_ms.into());
-    let period = (step / 4).clamp(LOOK_MIN, LOOK_MAX);
+    let period = (step / 4).clamp(POLL_MIN, POLL_MAX);
     let off = config.learning == Learning::Off;
-    let good_for = Micros::from(period).0 * ADVICE_LOOKS;
-    let state = Arc::new(Mutex::new((judge, Shelf::open(&config.state.join("model")))));
+    let good_for = Micros::from(period).0 * ADVICE_POLLS;
+    let state = Arc::new(Mutex::new((judge, ModelStore::open(&config.state.join("model")))));
     let member = Arc::clone(member);
     periodic_child("pdlc", policy, period, move || {
         let (state, member, elector) = (Arc::clone(&state), Arc::clone(&member), elector.clone());
-        let leads = seat.office().is_some();
+        let leads = seat.leading_term().is_some();
         async move {
             let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
             let (judge, shelf) = &mut *state;
-            let model = if off { None } else { shelf.look(&member) };
+            let model = if off { None } else { shelf.refresh(&member) };
             if leads {
                 let advice = advise(judge, model.as_ref(), &member, good_for.max(ADVICE_MIN.0));
                 // A restarting elector decides without advice until the next poll.
@@ -200,13 +200,18 @@ fn pdlc(
     })
 }
 
-fn advise(judge: &mut Judge, model: Option<&ModelFact>, member: &Member, good_for: u64) -> Advice {
+fn advise(
+    judge: &mut ForecastEvaluator,
+    model: Option<&ModelFact>,
+    member: &Member,
+    good_for: u64,
+) -> Advice {
     let now = wall_now();
-    let told = summaries(member);
-    let seen: Vec<Seen<'_>> =
-        told.iter().map(|(node, name, fact)| Seen { node: *node, name, fact }).collect();
+    let loads = summaries(member);
+    let seen: Vec<NodeLoadSummary<'_>> =
+        loads.iter().map(|(node, name, fact)| NodeLoadSummary { node: *node, name, fact }).collect();
     for (kind, message) in judge.observe(now, &seen, model) {
-        tell(member, kind, message);
+        record_event(member, kind, message);
     }
     member.commons.publish_fact(&FactKey::Gate, Fact::Gate(Box::new(judge.fact())));
     let peaks = judge.peaks(now);
@@ -221,7 +226,7 @@ fn advise(judge: &mut Judge, model: Option<&ModelFact>, member: &Member, good_fo
 /// Collects the load summaries that the nodes of this cluster have published, including this node's.
 fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
     let commons = &member.commons;
-    let mut told: Vec<_> = commons.with_views(|views| {
+    let mut loads: Vec<_> = commons.with_views(|views| {
         let ours = views.iter().filter(|view| view.identity.cluster() == commons.own.cluster());
         ours.filter_map(|view| {
             let name = view.member().map_or_else(|| view.identity.to_string(), |fact| fact.name.clone());
@@ -230,18 +235,18 @@ fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
         .collect()
     });
     if let Some(Fact::Load(fact)) = commons.own_fact(&FactKey::Load) {
-        told.push((commons.own.id, member.name.clone(), *fact));
+        loads.push((commons.own.id, member.name.clone(), *fact));
     }
-    told
+    loads
 }
 
-fn tell(member: &Member, kind: JudgeNote, message: String) {
+fn record_event(member: &Member, kind: EvaluatorNote, message: String) {
     let (kind, reason) = match kind {
-        JudgeNote::Active => (EventType::Normal, "ModelActive"),
-        JudgeNote::RolledBack => (EventType::Warning, "ModelRolledBack"),
-        JudgeNote::Refused => (EventType::Warning, "ModelRefused"),
-        JudgeNote::Nonsense => (EventType::Warning, "SummaryRefused"),
+        EvaluatorNote::Active => (EventType::Normal, "ModelActive"),
+        EvaluatorNote::RolledBack => (EventType::Warning, "ModelRolledBack"),
+        EvaluatorNote::Refused => (EventType::Warning, "ModelRefused"),
+        EvaluatorNote::InvalidSummary => (EventType::Warning, "SummaryRefused"),
     };
     let object = member.commons.own.cluster().map_or_else(String::new, ToString::to_string);
-    member.events.tell(Note { kind, reason, object_kind: "Cluster", object, message });
+    member.events.record(NewEvent { kind, reason, object_kind: "Cluster", object, message });
 }

@@ -23,22 +23,22 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
-use codeco_actors::evidence::Note;
-use codeco_actors::fabric::{LinksConfig, LinksMessage, Watcher, links_child};
-use codeco_actors::mdm::{LOOK_SECONDS, Looker};
-use codeco_actors::netma::{NetworkWord, netma_child};
+use codeco_actors::evidence::NewEvent;
+use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_child};
+use codeco_actors::mdm::{HostScanner, SCAN_SECONDS};
+use codeco_actors::netma::{NetworkUpdate, netma_child};
 use codeco_actors::process::{
-    Faults, Member, MemberConfig, MemberError, Metric, MetricKind, PeriodicMessage, Samples,
-    note_supervision, panic_by, periodic_child, serve_health,
+    Faults, Member, MemberConfig, MemberError, Metric, MetricKind, PeriodicMessage, Samples, panic_by,
+    periodic_child, report_supervision, serve_health,
 };
 use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_actors::swm::actor::{CoreMessage, core_child};
-use codeco_actors::swm::post::Cores;
+use codeco_actors::swm::router::Cores;
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::Fact;
 use codeco_protocol::ids::ClusterName;
-use codeco_transport::identity::{ClockNote, RenewHandler, TrustClock};
+use codeco_transport::identity::{ClockFile, RenewHandler, TrustClock};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
@@ -47,7 +47,7 @@ use crate::runtime::{
     ConnectError, GuardPlan, KubernetesError, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime,
     RuntimeEvent, SimulatedOptions, SimulatedRuntime,
 };
-use crate::scheduler::Office;
+use crate::scheduler::LeadScheduler;
 pub use credentials::EnrolError;
 pub use options::{AgentConfig, AgentOptions, RuntimeKind};
 pub use renewal::RenewalError;
@@ -115,7 +115,7 @@ const MDM_PERIOD: Duration = Duration::from_secs(5);
 type Reports = mpsc::Receiver<RuntimeEvent>;
 
 /// The concrete runtime, for setup and shutdown steps that the `Runtime` trait does not cover.
-enum Engine {
+enum RuntimeHandle {
     Simulated,
     Kubernetes(Arc<KubernetesRuntime>),
     Process(Arc<ProcessRuntime>),
@@ -142,7 +142,7 @@ async fn run_until(
     config.warnings.iter().for_each(|warning| tracing::warn!("configuration: {warning}"));
     let _lock = lock_state(&config.state)?;
     let clock = TrustClock::system_off_by(config.wall_clock_off_by);
-    let time = ClockNote::open(&config.state.join("time"), &clock).map_err(RenewalError::from)?;
+    let time = ClockFile::open(&config.state.join("time"), &clock).map_err(RenewalError::from)?;
     let began = time.began();
     let enrolled = credentials::enrol(&config, &clock).await?;
     let (renewals, credentials) = Renewals::open(&config, clock.clone(), time, enrolled)?;
@@ -163,15 +163,15 @@ async fn run_until(
     let member = Member::start(member_config, &credentials, clock.clone(), None).await?;
     let (runtime, reports, engine) = start_runtime(&config, helpers).await?;
     let workloads = workloads::Workloads::new(runtime, Arc::clone(&member));
-    if let Engine::Kubernetes(runtime) = &engine {
+    if let RuntimeHandle::Kubernetes(runtime) = &engine {
         // Configured labels take precedence over the Kubernetes node's labels.
         let known =
             runtime.labels().iter().filter(|(key, _)| !config.labels.iter().any(|(own, _)| own == key));
         let known: Vec<(String, String)> = known.cloned().collect();
         config.labels.extend(known);
-        if let Some(reason) = runtime.unfenced() {
+        if let Some(reason) = runtime.unfenced_reason() {
             config.traits.unfenced = true;
-            member.events.tell(Note {
+            member.events.record(NewEvent {
                 kind: EventType::Warning,
                 reason: "Unfenced",
                 object_kind: "Node",
@@ -179,17 +179,17 @@ async fn run_until(
                 message: format!("takes no replicas that may run once only: {reason}"),
             });
         }
-        workloads.follow_room(runtime.room());
+        workloads.forward_capacity(runtime.watch_capacity());
         let (names, wanted) = tokio::sync::watch::channel(None);
-        runtime.keep_names(wanted);
+        runtime.maintain_services(wanted);
         // Set once: there is one runtime.
         let _ = workloads.names.set(names);
-        let _ = workloads.office.set(Office::open(runtime.client()));
+        let _ = workloads.lead_scheduler.set(LeadScheduler::open(runtime.client()));
     }
-    if matches!(engine, Engine::Process(_))
+    if matches!(engine, RuntimeHandle::Process(_))
         && let Err(why) = crate::guard::probe_namespaces()
     {
-        member.events.tell(Note {
+        member.events.record(NewEvent {
             kind: EventType::Normal,
             reason: "NoPidNamespaces",
             object_kind: "Node",
@@ -200,18 +200,18 @@ async fn run_until(
             ),
         });
     }
-    config.power = config.power.or_else(|| energy::declared_by(&config.labels));
+    config.power = config.power.or_else(|| energy::power_from_labels(&config.labels));
     let http = tokio::net::TcpListener::bind(config.http)
         .await
         .map_err(|source| AgentError::Http { address: config.http, source })?;
 
     let tokens = acm::tokens(&config.state)?;
     let energy = energy::Energy::open(&config);
-    let tree = plant(&config, &cluster, &member, &workloads, &renewals, &tokens, &energy);
-    let (home, faults, leaves) = (tree.home, tree.faults, tree.leaves);
-    tokio::spawn(Arc::clone(&workloads).pump(reports));
-    tokio::spawn(Arc::clone(&workloads).keep_hosts());
-    tokio::spawn(note_supervision(tree.supervision, Arc::clone(&member)));
+    let tree = build_supervision_tree(&config, &cluster, &member, &workloads, &renewals, &tokens, &energy);
+    let (home, faults, leaves) = (tree.home, tree.faults, tree.leave_requested);
+    tokio::spawn(Arc::clone(&workloads).forward_events(reports));
+    tokio::spawn(Arc::clone(&workloads).maintain_hosts());
+    tokio::spawn(report_supervision(tree.supervision, Arc::clone(&member)));
     let root =
         Supervisor::start(tree.root, &member.actors).await.map_err(|e| AgentError::Tree(e.to_string()))?;
     let (stop_api, api_stopped) = tokio::sync::watch::channel(false);
@@ -228,7 +228,7 @@ async fn run_until(
     }
 
     tracing::info!("agent stops");
-    member.events.tell(Note {
+    member.events.record(NewEvent {
         kind: EventType::Normal,
         reason: "AgentStopping",
         object_kind: "Node",
@@ -241,7 +241,7 @@ async fn run_until(
         let _ = tokio::time::timeout(Duration::from_secs(2), server).await;
     }
     root.stop().await;
-    if let (Engine::Process(runtime), true) = (&engine, config.stop_workloads_on_exit)
+    if let (RuntimeHandle::Process(runtime), true) = (&engine, config.stop_workloads_on_exit)
         && let Err(error) = runtime.shutdown(true).await
     {
         tracing::warn!(%error, "not every replica is proven to be stopped");
@@ -266,11 +266,11 @@ fn lock_state(path: &Path) -> Result<File, AgentError> {
 async fn start_runtime(
     config: &AgentConfig,
     helpers: Helpers,
-) -> Result<(Arc<dyn Runtime>, Reports, Engine), AgentError> {
+) -> Result<(Arc<dyn Runtime>, Reports, RuntimeHandle), AgentError> {
     match config.runtime {
         RuntimeKind::Simulated => {
             let (runtime, reports) = SimulatedRuntime::new(SimulatedOptions::default());
-            Ok((Arc::new(runtime), reports, Engine::Simulated))
+            Ok((Arc::new(runtime), reports, RuntimeHandle::Simulated))
         }
         RuntimeKind::Kubernetes => {
             let plan = config.cri_socket.clone().map(|socket| {
@@ -282,7 +282,7 @@ async fn start_runtime(
             let (runtime, reports) =
                 KubernetesRuntime::connect(&config.kubeconfig, config.name.as_str(), plan).await?;
             let runtime = Arc::new(runtime);
-            Ok((Arc::clone(&runtime) as Arc<dyn Runtime>, reports, Engine::Kubernetes(runtime)))
+            Ok((Arc::clone(&runtime) as Arc<dyn Runtime>, reports, RuntimeHandle::Kubernetes(runtime)))
         }
         RuntimeKind::Process => {
             let folder = config.state.join("guard");
@@ -293,22 +293,22 @@ async fn start_runtime(
             let options = ProcessOptions::new(folder, config.name.clone(), helpers.guard, helpers.shim);
             let (runtime, reports) = ProcessRuntime::connect(options).await?;
             let runtime = Arc::new(runtime);
-            Ok((Arc::clone(&runtime) as Arc<dyn Runtime>, reports, Engine::Process(runtime)))
+            Ok((Arc::clone(&runtime) as Arc<dyn Runtime>, reports, RuntimeHandle::Process(runtime)))
         }
     }
 }
 
-struct Tree {
+struct AgentTree {
     root: SupervisorSpec,
     supervision: mpsc::Receiver<codeco_actors::supervision::Event>,
     home: codeco_actors::acm::home::HomeRef,
     faults: Faults,
     /// Notified when an operator asks this node to stop permanently.
-    leaves: Arc<tokio::sync::Notify>,
+    leave_requested: Arc<tokio::sync::Notify>,
 }
 
 /// Builds the supervision tree: links, MDM, NetMA, identity, and SWM with elector, workloads and ledger.
-fn plant(
+fn build_supervision_tree(
     config: &AgentConfig,
     cluster: &ClusterName,
     member: &Arc<Member>,
@@ -316,7 +316,7 @@ fn plant(
     renewals: &Arc<Renewals>,
     tokens: &Arc<codeco_actors::acm::api::ApiTokens>,
     energy: &Arc<energy::Energy>,
-) -> Tree {
+) -> AgentTree {
     // Set once: this is the only tree of this process.
     let _ = member.hubs.set(config.hubs.clone());
     let policy = Policy::default();
@@ -334,7 +334,7 @@ fn plant(
         hubs: config.hubs.clone(),
         peers: watch::remembered_peers(config),
         relays: config.relays.clone(),
-        watcher: Arc::clone(&watcher) as Arc<dyn Watcher>,
+        observer: Arc::clone(&watcher) as Arc<dyn LinksObserver>,
         membership: config.membership,
         seed,
     };
@@ -349,10 +349,10 @@ fn plant(
         member: Arc::clone(member),
         workloads: Arc::clone(workloads),
         actor: workloads_ref.clone(),
-        told: std::sync::Mutex::default(),
+        published: std::sync::Mutex::default(),
     };
     let restore = swm::restore_ledger(config, member, workloads, find_lead);
-    let post = Arc::clone(&member.commons.post);
+    let post = Arc::clone(&member.commons.router);
     let (ledger, ledger_ref) = core_child(policy, restore, Arc::clone(&post), Arc::new(effects));
     // Set once: this is the only tree of this process.
     let _ = workloads.ledger.set(ledger_ref.clone());
@@ -370,11 +370,11 @@ fn plant(
         cluster: cluster.clone(),
         name: config.name.clone(),
         labels: config.cluster_labels.clone(),
-        seat: watcher.seat(),
+        elector_status: watcher.elector_status(),
         braked: std::sync::Mutex::default(),
         workloads: Arc::clone(workloads),
         drained: drains,
-        told: std::sync::Mutex::default(),
+        published: std::sync::Mutex::default(),
     };
     let restore = swm::restore_elector(config, member, cluster);
     let (elector, elector_ref) = core_child(policy, restore, Arc::clone(&post), Arc::new(effects));
@@ -383,7 +383,7 @@ fn plant(
         member,
         cluster.clone(),
         elector_ref.clone(),
-        watcher.seat(),
+        watcher.elector_status(),
         (config.rebalance_every, config.moves_per_hour),
     ));
     let (rebalancing, rebalancer_ref) = rebalancer.child(policy, drained);
@@ -396,10 +396,10 @@ fn plant(
     };
     post.set_cores(cores);
 
-    let (mdm, mdm_ref) = mdm(config, member, workloads, &ledger_ref, policy);
+    let (mdm, mdm_ref) = mdm_child(config, member, workloads, &ledger_ref, policy);
     let (netma, netma_ref) = netma(member, &ledger_ref, config.membership.period, policy);
     let (follow, _) = watch::follow_lead(&watcher, member, &ledger_ref, &elector_ref, policy);
-    let (identity, _) = identity(renewals, member, &watcher, policy);
+    let (identity, _) = identity_child(renewals, member, &watcher, policy);
     faults = faults
         .with("mdm", panic_by(&mdm_ref, || PeriodicMessage::Panic))
         .with("netma", panic_by(&netma_ref, || PeriodicMessage::Panic));
@@ -407,7 +407,7 @@ fn plant(
     for (name, child) in learning.iter().map(|(name, (_, child))| (*name, child)) {
         faults = faults.with(name, panic_by(child, || PeriodicMessage::Panic));
     }
-    let (energy, _) = energy::energy(config, energy, member, workloads, &ledger_ref, policy);
+    let (energy, _) = energy::energy_child(config, energy, member, workloads, &ledger_ref, policy);
     let leaves = Arc::new(tokio::sync::Notify::new());
     let inspector = inspector::AgentInspector {
         sessions: exec::Sessions::default(),
@@ -418,7 +418,7 @@ fn plant(
         elector: elector_ref.clone(),
         links: links_ref,
         rebalancer,
-        leaves: Arc::clone(&leaves),
+        leave_requested: Arc::clone(&leaves),
     };
     // Set once, as above.
     let _ = member.commons.inspector.set(Arc::new(inspector));
@@ -429,7 +429,7 @@ fn plant(
         vec![links, identity, mdm, energy, netma, swm.into_child(policy), acm.into_child(policy), follow];
     children.extend(learning.into_iter().map(|(_, (spec, _))| spec));
     let root = supervisor("agent", Strategy::OneForOne, children);
-    Tree { root, supervision, home: home_ref, faults, leaves }
+    AgentTree { root, supervision, home: home_ref, faults, leave_requested: leaves }
 }
 
 type Periodic =
@@ -437,7 +437,7 @@ type Periodic =
 type LedgerRef = codeco_actors::supervision::ChildRef<CoreMessage<codeco_placement::ledger::Ledger>>;
 
 /// Builds the Meta Data Manager (MDM), which reports this node's capacity and facts about its host.
-fn mdm(
+fn mdm_child(
     config: &AgentConfig,
     member: &Arc<Member>,
     workloads: &Arc<workloads::Workloads>,
@@ -446,30 +446,30 @@ fn mdm(
 ) -> Periodic {
     let (capacity, ledger, member) = (config.capacity.clone(), ledger.clone(), Arc::clone(member));
     let workloads = Arc::clone(workloads);
-    let looker = Arc::new(Looker {
+    let scanner = Arc::new(HostScanner {
         state: config.state.clone(),
         runtime: format!("{:?}", config.runtime).to_lowercase(),
         limits: workloads.runtime.sets_limits(),
         data_sources: config.data_sources.clone(),
-        ..Looker::default()
+        ..HostScanner::default()
     });
     let round = Arc::new(AtomicU32::new(0));
     periodic_child("mdm", policy, MDM_PERIOD, move || {
         // A runtime that knows the actual capacity reports each change itself.
-        let is_declared = workloads.room_now().is_none();
+        let is_declared = workloads.reported_capacity().is_none();
         let input = LedgerInput::Capacity { capacity: capacity.clone(), foreign: Default::default() };
-        let (ledger, member, looker) = (ledger.clone(), Arc::clone(&member), Arc::clone(&looker));
-        let rounds = LOOK_SECONDS / u32::try_from(MDM_PERIOD.as_secs()).unwrap_or(1).max(1);
-        let looks = round.fetch_add(1, Ordering::Relaxed).is_multiple_of(rounds.max(1));
+        let (ledger, member, looker) = (ledger.clone(), Arc::clone(&member), Arc::clone(&scanner));
+        let rounds = SCAN_SECONDS / u32::try_from(MDM_PERIOD.as_secs()).unwrap_or(1).max(1);
+        let is_scan_due = round.fetch_add(1, Ordering::Relaxed).is_multiple_of(rounds.max(1));
         async move {
             if is_declared {
                 // A restarting ledger gets the capacity at startup, so a lost message is harmless.
                 let _ = ledger.try_send(CoreMessage::Input(input));
             }
-            member.spread_readiness();
-            if looks {
+            member.publish_readiness();
+            if is_scan_due {
                 let host =
-                    tokio::task::spawn_blocking(move || looker.look()).await.map_err(|e| e.to_string())?;
+                    tokio::task::spawn_blocking(move || looker.scan()).await.map_err(|e| e.to_string())?;
                 member.commons.publish_fact(&FactKey::Host, Fact::Host(Box::new(host)));
             }
             Ok(())
@@ -483,14 +483,14 @@ fn mdm(
 fn netma(
     member: &Arc<Member>,
     ledger: &LedgerRef,
-    pace: codeco_protocol::units::Micros,
+    period: codeco_protocol::units::Micros,
     policy: Policy,
 ) -> Periodic {
     let ledger = ledger.clone();
-    netma_child(&member.network, policy, pace, move |word| {
-        let input = match word {
-            NetworkWord::RoundTrips(list) => LedgerInput::RoundTrips(list),
-            NetworkWord::Coordinate(coordinate) => LedgerInput::Coordinate(coordinate),
+    netma_child(&member.network, policy, period, move |measurement| {
+        let input = match measurement {
+            NetworkUpdate::RoundTrips(list) => LedgerInput::RoundTrips(list),
+            NetworkUpdate::Coordinate(coordinate) => LedgerInput::Coordinate(coordinate),
         };
         // A lost message is harmless, as for the capacity above.
         let _ = ledger.try_send(CoreMessage::Input(input));
@@ -498,7 +498,7 @@ fn netma(
 }
 
 /// Builds the actor that renews the certificate and keeps the trust list up to date.
-fn identity(
+fn identity_child(
     renewals: &Arc<Renewals>,
     member: &Arc<Member>,
     watcher: &Arc<watch::AgentWatcher>,
@@ -531,7 +531,7 @@ fn samples(
         metrics.extend(energy.metrics());
         metrics.extend(cluster_metrics(&member));
         metrics.extend(app_metrics(&runtime, &home));
-        metrics.push(member.doubles.metric());
+        metrics.push(member.duplicates.metric());
         metrics.extend(refusals.as_deref().map(codeco_actors::acm::serve::refusals_metric));
         if let Some(facts) = member.fact().node {
             let gauge = |name, help, value| Metric {

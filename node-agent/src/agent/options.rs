@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use codeco_actors::pdlc::judge::Learning;
-use codeco_actors::pdlc::sampler::replay_trouble;
+use codeco_actors::pdlc::evaluator::Learning;
+use codeco_actors::pdlc::sampler::replay_problem;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_actors::process::{
     ConfigError, LogFormat, MembershipProfile, addresses, load_file, parse_address, resolve_options,
@@ -15,7 +15,7 @@ use codeco_actors::process::{
 use codeco_membership::RingConfig;
 use codeco_placement::lead::MOVES_PER_SECOND;
 use codeco_placement::lease::LeaseConfig;
-use codeco_protocol::api::{Quantity as _, meant_as_mega};
+use codeco_protocol::api::{Quantity as _, milli_bandwidth_warning};
 use codeco_protocol::demands::{Level, NodeTraits};
 use codeco_protocol::gossip::HOST_ITEMS_MAX;
 use codeco_protocol::ids::NodeName;
@@ -308,28 +308,28 @@ impl AgentOptions {
         let hostname = || rustix::system::uname().nodename().to_string_lossy().to_lowercase();
         let name_text = self.name.clone().unwrap_or_else(hostname);
         let name = NodeName::new(name_text)
-            .map_err(|e| value("name", &e.found, "a name of RFC 1123 with at most 63 characters"))?;
+            .map_err(|e| invalid_value("name", &e.found, "a name of RFC 1123 with at most 63 characters"))?;
         let load_replay = self.load_replay.as_ref().map(|folder| folder.join(name.as_str()));
         let lease_ms = self.lease_ms.unwrap_or(2_000);
         if !(200..=600_000).contains(&lease_ms) {
-            return Err(value("lease-ms", &lease_ms.to_string(), "200 to 600000"));
+            return Err(invalid_value("lease-ms", &lease_ms.to_string(), "200 to 600000"));
         }
         let wall_clock_off_by = self.wall_clock_off_by.unwrap_or(0);
         if wall_clock_off_by != 0 && !self.faults {
             let found = wall_clock_off_by.to_string();
-            return Err(value("wall-clock-off-by", &found, "0, unless --faults allows drills"));
+            return Err(invalid_value("wall-clock-off-by", &found, "0, unless --faults allows drills"));
         }
         let moves_per_second = self.moves_per_second.unwrap_or(MOVES_PER_SECOND);
         let moves_per_hour = self.moves_per_hour.unwrap_or(MOVES_PER_HOUR);
         if moves_per_hour > 100_000 {
-            return Err(value("moves-per-hour", &moves_per_hour.to_string(), "0 to 100000"));
+            return Err(invalid_value("moves-per-hour", &moves_per_hour.to_string(), "0 to 100000"));
         }
         let rebalance_ms = self.rebalance_ms.unwrap_or(REBALANCE_MS);
         if !(100..=86_400_000).contains(&rebalance_ms) {
-            return Err(value("rebalance-ms", &rebalance_ms.to_string(), "100 to 86400000"));
+            return Err(invalid_value("rebalance-ms", &rebalance_ms.to_string(), "100 to 86400000"));
         }
         if !(2..=1_000_000).contains(&moves_per_second) {
-            return Err(value("moves-per-second", &moves_per_second.to_string(), "2 to 1000000"));
+            return Err(invalid_value("moves-per-second", &moves_per_second.to_string(), "2 to 1000000"));
         }
         let duration = Micros::from_millis(lease_ms);
         let margin = Micros(duration.0 / 5);
@@ -372,14 +372,14 @@ impl AgentOptions {
 
     fn warnings(&self, load_replay: Option<&Path>) -> Vec<String> {
         let rates = [("link", &self.link), ("uplink", &self.uplink)];
-        let rates = rates
-            .into_iter()
-            .filter_map(|(option, text)| Some(format!("{option}: {}", meant_as_mega(text.as_deref()?)?)));
+        let rates = rates.into_iter().filter_map(|(option, text)| {
+            Some(format!("{option}: {}", milli_bandwidth_warning(text.as_deref()?)?))
+        });
         let memory = self.memory.as_deref().and_then(|text| text.strip_suffix('m'));
         let memory =
             memory.map(|number| format!("memory: m is a thousandth of a byte; did you mean {number}Mi?"));
         let replay = load_replay
-            .and_then(|file| Some(format!("load-replay: {}: {}", file.display(), replay_trouble(file)?)));
+            .and_then(|file| Some(format!("load-replay: {}: {}", file.display(), replay_problem(file)?)));
         rates.chain(memory).chain(replay).collect()
     }
 
@@ -399,19 +399,19 @@ impl AgentOptions {
         let (host_cpu, host_memory) = host_size();
         let cpu = match &self.cpu {
             Some(text) => MilliCpu::parse_quantity(text)
-                .map_err(|e| value("cpu", &e.found, "a quantity such as 4 or 500m"))?,
+                .map_err(|e| invalid_value("cpu", &e.found, "a quantity such as 4 or 500m"))?,
             None => host_cpu,
         };
         let memory = match &self.memory {
             Some(text) => Bytes::parse_quantity(text)
-                .map_err(|e| value("memory", &e.found, "a quantity such as 8Gi"))?,
+                .map_err(|e| invalid_value("memory", &e.found, "a quantity such as 8Gi"))?,
             None => host_memory,
         };
         Ok(Resources::new(cpu, memory))
     }
 }
 
-fn value(field: &'static str, found: &str, expected: &str) -> ConfigError {
+fn invalid_value(field: &'static str, found: &str, expected: &str) -> ConfigError {
     ConfigError::Value { field, found: format!("{found:?}"), expected: expected.to_owned() }
 }
 
@@ -420,11 +420,11 @@ const RELAYS_MAX: usize = 16;
 
 fn relays(found: &[SocketAddr]) -> Result<Vec<SocketAddr>, ConfigError> {
     if found.len() > RELAYS_MAX {
-        return Err(value("relay", &found.len().to_string(), "at most 16 of them"));
+        return Err(invalid_value("relay", &found.len().to_string(), "at most 16 of them"));
     }
     match found.iter().find(|address| address.port() == 0 || address.ip().is_unspecified()) {
         Some(address) => {
-            Err(value("relay", &address.to_string(), "an address and a port that can be dialled"))
+            Err(invalid_value("relay", &address.to_string(), "an address and a port that can be dialled"))
         }
         None => Ok(found.to_vec()),
     }
@@ -434,7 +434,7 @@ fn load_step_ms(found: Option<u32>) -> Result<u32, ConfigError> {
     let step = found.unwrap_or(LOAD_STEP_MS_DEFAULT);
     if !is_load_step(step) {
         let expected = format!("a multiple of 60 from {} to {}", LOAD_STEP_MS.start(), LOAD_STEP_MS.end());
-        return Err(value("load-step-ms", &step.to_string(), &expected));
+        return Err(invalid_value("load-step-ms", &step.to_string(), &expected));
     }
     Ok(step)
 }
@@ -443,7 +443,7 @@ fn api(text: Option<&str>) -> Result<Option<SocketAddr>, ConfigError> {
     match text {
         None => Ok(Some(SocketAddr::from(([127, 0, 0, 1], 7402)))),
         Some("none") => Ok(None),
-        Some(text) => text.parse().map(Some).map_err(|_| value("api", text, "HOST:PORT, or none")),
+        Some(text) => text.parse().map(Some).map_err(|_| invalid_value("api", text, "HOST:PORT, or none")),
     }
 }
 
@@ -470,32 +470,33 @@ fn labels(field: &'static str, texts: &[String]) -> Result<Vec<(String, String)>
 fn pair(field: &'static str, text: &str) -> Result<(String, String), ConfigError> {
     match text.split_once('=') {
         Some((key, what)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), what.trim().to_owned())),
-        _ => Err(value(field, text, "key=value")),
+        _ => Err(invalid_value(field, text, "key=value")),
     }
 }
 
 /// Parses data sources. Their number is limited, and their names follow the syntax of label keys.
 fn data_sources(texts: &[String]) -> Result<Vec<(String, String)>, ConfigError> {
     if texts.len() > HOST_ITEMS_MAX {
-        return Err(value("data-source", &texts.len().to_string(), "at most 64 of them"));
+        return Err(invalid_value("data-source", &texts.len().to_string(), "at most 64 of them"));
     }
     let sources = texts.iter().map(|text| pair("data-source", text)).collect::<Result<Vec<_>, _>>()?;
     for (name, what) in &sources {
         let fine = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.len() > 63 || !name.chars().all(fine) || what.len() > 200 {
             let expected = "name=what: letters, digits, - _ . in at most 63 characters, and at most 200 more";
-            return Err(value("data-source", name, expected));
+            return Err(invalid_value("data-source", name, expected));
         }
     }
     Ok(sources)
 }
 
 fn level(field: &'static str, text: &str) -> Result<Level, ConfigError> {
-    text.parse().map_err(|()| value(field, text, "None, Low, Medium, Good or High"))
+    text.parse().map_err(|()| invalid_value(field, text, "None, Low, Medium, Good or High"))
 }
 
 fn bandwidth(field: &'static str, text: &str) -> Result<BitsPerSecond, ConfigError> {
-    BitsPerSecond::parse_quantity(text).map_err(|e| value(field, &e.found, "bit/s such as 100M or 1G"))
+    BitsPerSecond::parse_quantity(text)
+        .map_err(|e| invalid_value(field, &e.found, "bit/s such as 100M or 1G"))
 }
 
 /// Parses a price into thousandths, exactly and without floating point.
@@ -506,7 +507,7 @@ fn cost(text: &str) -> Result<u64, ConfigError> {
     right
         .then(|| format!("{whole}{part:0<3}").parse().ok())
         .flatten()
-        .ok_or_else(|| value("cost", text, "a price with at most three decimals, such as 0.05"))
+        .ok_or_else(|| invalid_value("cost", text, "a price with at most three decimals, such as 0.05"))
 }
 
 fn power(text: &str) -> Result<(MilliWatts, MilliWatts), ConfigError> {
@@ -514,7 +515,7 @@ fn power(text: &str) -> Result<(MilliWatts, MilliWatts), ConfigError> {
     text.split_once(',')
         .and_then(|(idle, full)| Some((watts(idle)?, watts(full)?)))
         .filter(|(idle, full)| idle <= full)
-        .ok_or_else(|| value("power-watts", text, "two whole numbers, idle and full, such as 60,180"))
+        .ok_or_else(|| invalid_value("power-watts", text, "two whole numbers, idle and full, such as 60,180"))
 }
 
 /// Returns the CPU and memory of this machine.

@@ -3,7 +3,7 @@
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use codeco_actors::energy::{Kind, Zone};
+use codeco_actors::energy::{CounterKind, Zone};
 use codeco_protocol::units::MicroJoules;
 
 /// Default location of the powercap interface.
@@ -37,7 +37,7 @@ impl Registers {
             let register = Register {
                 name: format!("{part} {zone}"),
                 count: entry.path().join("energy_uj"),
-                largest: largest(folder, &zone),
+                largest: max_energy_range(folder, &zone),
             };
             found.push((part, register));
         }
@@ -66,7 +66,7 @@ impl Registers {
             Ok(Zone {
                 name: register.name.clone(),
                 value: MicroJoules(value),
-                kind: Kind::Register(register.largest),
+                kind: CounterKind::Register(register.largest),
             })
         };
         self.0.iter().map(read).collect()
@@ -75,7 +75,7 @@ impl Registers {
 
 /// Returns the value at which a zone's counter wraps, if the kernel reports it. `zone` is validated because
 /// it may come from outside.
-pub(super) fn largest(folder: &Path, zone: &str) -> Option<MicroJoules> {
+pub(super) fn max_energy_range(folder: &Path, zone: &str) -> Option<MicroJoules> {
     let fine = zone.starts_with("intel-rapl:")
         && zone.chars().all(|c| c.is_ascii_alphanumeric() || "-:".contains(c));
     let value = fine.then(|| text(&folder.join(zone).join("max_energy_range_uj"))).flatten()?;
@@ -115,11 +115,14 @@ mod tests {
             registers.read().unwrap().iter().map(|zone| zone.value.0).collect()
         };
         assert_eq!(counts(&registers), [7, 100, 200]);
-        assert_eq!(registers.read().unwrap()[1].kind, Kind::Register(Some(MicroJoules(262_143_328_850))));
+        assert_eq!(
+            registers.read().unwrap()[1].kind,
+            CounterKind::Register(Some(MicroJoules(262_143_328_850)))
+        );
         zone(folder, "intel-rapl:2", "psys", "400\n");
         assert_eq!(counts(&Registers::open(folder).unwrap()), [400]);
         std::fs::write(folder.join("intel-rapl:0/energy_uj"), "much").unwrap();
         assert!(registers.read().unwrap_err().contains("expected microjoules"));
-        assert_eq!(largest(folder, "../../etc"), None, "a name from elsewhere reads nothing else");
+        assert_eq!(max_energy_range(folder, "../../etc"), None, "a name from elsewhere reads nothing else");
     }
 }

@@ -9,34 +9,37 @@ use std::time::{Duration, Instant};
 
 use codeco_actors::acm::api::{MoveView, RebalanceView, TermView};
 use codeco_actors::clock::boot_now;
-use codeco_actors::evidence::Note;
-use codeco_actors::process::{Member, Pace, PeriodicMessage, following_child};
+use codeco_actors::evidence::NewEvent;
+use codeco_actors::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
 use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_actors::swm::actor::{CoreMessage, ask};
 use codeco_placement::election::elector::Elector;
 use codeco_placement::lead::{Lead, LeadOutput, Transfer, TransferError};
-use codeco_placement::rebalance::{Cause, Initiative, Looked, Plan, Step, Survey, Waiting, evacuate, plan};
+use codeco_placement::rebalance::{
+    Cause, Plan, RebalanceOutcome, RebalanceTrigger, Step, Survey, UnplacedReplica, evacuate, plan,
+};
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{ClusterName, ReplicaId};
 use codeco_protocol::units::{BootTime, Micros};
 use futures::FutureExt as _;
 use tokio::sync::{Mutex, watch};
 
-use super::watch::Seat;
+use super::watch::ElectorStatus;
 
 /// Time budget of a search. The requester waits this long.
-const SEARCH: Duration = Duration::from_millis(500);
+const SEARCH_BUDGET: Duration = Duration::from_millis(500);
 /// Fixed seed, so that the same survey yields the same plan.
 const SEED: u64 = 1;
 /// Maximum time that replicas on a drained node wait for a plan. Planning takes about a tenth of this.
 pub(super) const PLAN_WITHIN: Micros = Micros::from_secs(1);
 /// Minimum and maximum interval between checks for due work.
-const PACE: Pace = Pace { least: Duration::from_millis(50), most: Duration::from_secs(5) };
+const CHECK_INTERVAL: IntervalBounds =
+    IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(5) };
 const NO_LEAD: &str = "this node does not lead its cluster";
 
 /// The reason why the lead needs a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Need {
+enum PlanReason {
     /// Nodes are drained.
     Drain,
     /// Some replicas do not fit on any node.
@@ -50,10 +53,10 @@ pub(super) struct Rebalancer {
     member: Arc<Member>,
     cluster: ClusterName,
     elector: ChildRef<CoreMessage<Elector>>,
-    seat: Arc<Seat>,
+    elector_status: Arc<ElectorStatus>,
     /// Initial state of automatic rebalancing, restored whenever this node is not the lead.
-    fresh: Initiative,
-    alone: Mutex<Initiative>,
+    initial: RebalanceTrigger,
+    current: Mutex<RebalanceTrigger>,
 }
 
 impl Rebalancer {
@@ -63,12 +66,19 @@ impl Rebalancer {
         member: &Arc<Member>,
         cluster: ClusterName,
         elector: ChildRef<CoreMessage<Elector>>,
-        seat: Arc<Seat>,
+        seat: Arc<ElectorStatus>,
         (period, per_hour): (Micros, u32),
     ) -> Self {
-        let fresh = Initiative::new(period, per_hour);
+        let fresh = RebalanceTrigger::new(period, per_hour);
         let alone = Mutex::new(fresh.clone());
-        Self { member: Arc::clone(member), cluster, elector, seat, fresh, alone }
+        Self {
+            member: Arc::clone(member),
+            cluster,
+            elector,
+            elector_status: seat,
+            initial: fresh,
+            current: alone,
+        }
     }
 
     /// Builds the actor that evacuates drained nodes as soon as `drained` changes, and periodically checks
@@ -79,11 +89,11 @@ impl Rebalancer {
         drained: watch::Receiver<u64>,
     ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
         let rebalancer = Arc::clone(self);
-        following_child("rebalancer", policy, PACE, vec![drained], move || {
+        change_driven_child("rebalancer", policy, CHECK_INTERVAL, vec![drained], move || {
             let rebalancer = Arc::clone(&rebalancer);
             async move {
                 // Not fatal: the next check retries, on this lead or its successor.
-                if let Err(why) = rebalancer.look().await {
+                if let Err(why) = rebalancer.check().await {
                     tracing::info!(%why, "better places were not looked for");
                 }
                 Ok(())
@@ -92,31 +102,31 @@ impl Rebalancer {
         })
     }
 
-    async fn look(&self) -> Result<(), String> {
-        let mut initiative = self.alone.lock().await;
-        if self.seat.office().is_none() {
-            initiative.clone_from(&self.fresh);
+    async fn check(&self) -> Result<(), String> {
+        let mut initiative = self.current.lock().await;
+        if self.elector_status.leading_term().is_none() {
+            initiative.clone_from(&self.initial);
             return Ok(());
         }
         let is_due = initiative.is_due(boot_now());
         let may_move = initiative.is_allowed();
-        let told = self.ask(move |lead, now| {
-            let need = match (lead.asks_for_plan(now), may_move && lead.asks_for_room(now)) {
-                (true, _) => Need::Drain,
-                (false, true) => Need::Room,
-                (false, false) if is_due => Need::Better,
+        let reply = self.ask(move |lead, now| {
+            let need = match (lead.needs_drain_plan(now), may_move && lead.needs_room(now)) {
+                (true, _) => PlanReason::Drain,
+                (false, true) => PlanReason::Room,
+                (false, false) if is_due => PlanReason::Better,
                 (false, false) => return None,
             };
             let survey = lead.survey(now);
-            if need != Need::Better {
-                lead.room_is_looked_for(now);
+            if need != PlanReason::Better {
+                lead.on_room_search(now);
             }
             Some((need, survey))
         });
-        match told.await? {
-            Some((Need::Drain, survey)) => self.evacuate(survey).await,
-            Some((Need::Room, survey)) => self.make_room(survey).await,
-            Some((Need::Better, survey)) => self.improve(&mut initiative, survey).await,
+        match reply.await? {
+            Some((PlanReason::Drain, survey)) => self.evacuate(survey).await,
+            Some((PlanReason::Room, survey)) => self.make_room(survey).await,
+            Some((PlanReason::Better, survey)) => self.improve(&mut initiative, survey).await,
             None => Ok(()),
         }
     }
@@ -133,8 +143,8 @@ impl Rebalancer {
 
     /// Moves or preempts other replicas to make room for replicas that fit nowhere.
     async fn make_room(&self, survey: Survey) -> Result<(), String> {
-        let name = |waits: &Waiting| {
-            let (namespace, app) = &survey.groups[waits.group].app;
+        let name = |waits: &UnplacedReplica| {
+            let (namespace, app) = &survey.services[waits.service].app;
             format!("{namespace}/{app}/{}-{}", waits.replica.service, waits.replica.index)
         };
         let waiting: Vec<String> = survey.waiting.iter().map(name).collect();
@@ -149,15 +159,15 @@ impl Rebalancer {
         }
         let (transfers, moves) = (transfers(&steps), steps.len());
         self.begin(transfers).await?;
-        self.tell(format!("replicas that move to make room for {}: {moves}", waiting.join(", ")));
+        self.record_event(format!("replicas that move to make room for {}: {moves}", waiting.join(", ")));
         Ok(())
     }
 
-    async fn improve(&self, initiative: &mut Initiative, survey: Survey) -> Result<(), String> {
-        let Some((cause, most)) = initiative.wants(boot_now(), &survey) else { return Ok(()) };
+    async fn improve(&self, initiative: &mut RebalanceTrigger, survey: Survey) -> Result<(), String> {
+        let Some((cause, most)) = initiative.check(boot_now(), &survey) else { return Ok(()) };
         let replicas = survey.running.len();
         let plan = search(move || plan(&survey, most, SEED, progress())).await?;
-        if initiative.judge(&plan, replicas) != Looked::Move {
+        if initiative.evaluate(&plan, replicas) != RebalanceOutcome::Move {
             return Ok(());
         }
         self.begin(transfers(&plan.steps)).await?;
@@ -167,14 +177,14 @@ impl Rebalancer {
             Cause::Time => "there are better places",
         };
         let ((before, after), moves) = (plan.totals(), plan.steps.len());
-        self.tell(format!(
+        self.record_event(format!(
             "{why}: {moves} of {replicas} replicas move, which lowers the total from {before:.3} to {after:.3}"
         ));
         Ok(())
     }
 
-    fn tell(&self, message: String) {
-        self.member.events.tell(Note {
+    fn record_event(&self, message: String) {
+        self.member.events.record(NewEvent {
             kind: EventType::Normal,
             reason: "Rebalancing",
             object_kind: "Cluster",
@@ -185,7 +195,7 @@ impl Rebalancer {
 
     /// Searches for at most `moves` moves, and starts them if `apply` is set.
     pub(super) async fn rebalance(&self, apply: bool, moves: u32) -> Result<RebalanceView, String> {
-        let alone = tokio::time::timeout(2 * SEARCH, self.alone.lock()).await;
+        let alone = tokio::time::timeout(2 * SEARCH_BUDGET, self.current.lock()).await;
         let _alone = alone.map_err(|_| "other plans are being made")?;
         let survey = self.ask(|lead, now| lead.is_ready().then(|| lead.survey(now))).await?;
         let survey = survey.ok_or("its lead has not heard of all nodes yet")?;
@@ -220,15 +230,15 @@ impl Rebalancer {
         &self,
         command: impl FnOnce(&mut Lead, BootTime, &mut Vec<LeadOutput>) -> T + Send + 'static,
     ) -> Result<T, String> {
-        let told = ask(&self.elector, |elector, now, out| elector.command(now, out, command));
-        told.await.map_err(|e| e.to_string())?.ok_or_else(|| NO_LEAD.to_owned())
+        let reply = ask(&self.elector, |elector, now, out| elector.command(now, out, command));
+        reply.await.map_err(|e| e.to_string())?.ok_or_else(|| NO_LEAD.to_owned())
     }
 
     fn view(&self, survey: &Survey, plan: Plan, applied: bool) -> RebalanceView {
         let (before, after) = plan.totals();
         let moves = plan.steps.into_iter().filter_map(|step| {
             let running = survey.running.iter().find(|running| running.replica == step.replica)?;
-            let (namespace, app) = survey.groups[running.group].app.clone();
+            let (namespace, app) = survey.services[running.service].app.clone();
             Some(MoveView {
                 namespace,
                 app,
@@ -265,7 +275,7 @@ async fn search<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
 /// Returns a closure that yields the elapsed fraction of the search budget.
 fn progress() -> impl FnMut() -> f64 {
     let start = Instant::now();
-    move || start.elapsed().as_secs_f64() / SEARCH.as_secs_f64()
+    move || start.elapsed().as_secs_f64() / SEARCH_BUDGET.as_secs_f64()
 }
 
 fn transfers(steps: &[Step]) -> Vec<Transfer> {

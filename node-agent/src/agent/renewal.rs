@@ -8,15 +8,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use codeco_actors::evidence::Note;
-use codeco_actors::process::{IdentityState, Member, TrustKeeper};
+use codeco_actors::evidence::NewEvent;
+use codeco_actors::process::{IdentityState, Member, TrustUpdater};
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
-    Asker, ClockNote, Credentials, CredentialsError, Expected, FileError, KeyError, LocalIssuer,
-    LocalIssuerError, MemberKey, RenewGrant, RenewHandler, RenewRequest, TlsError, Trust, TrustClock,
-    TrustStoreError,
+    ClockFile, Credentials, CredentialsError, ExpectedPeer, FileError, KeyError, LocalIssuer,
+    LocalIssuerError, MemberKey, RenewGrant, RenewHandler, RenewRequest, RenewRequester, TlsError, Trust,
+    TrustClock, TrustStoreError,
 };
 use codeco_transport::{Backoff, BackoffBounds};
 use futures::stream::FuturesUnordered;
@@ -60,9 +60,9 @@ pub enum RenewalError {
 
 /// A member that can be asked for a new certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Source {
+struct RenewalSource {
     address: SocketAddr,
-    expected: Expected,
+    expected: ExpectedPeer,
 }
 
 struct State {
@@ -71,22 +71,22 @@ struct State {
     renewed: Option<WallTime>,
     backoff: Backoff,
     next: Instant,
-    unheard: bool,
-    clock_told: bool,
+    failure_reported: bool,
+    clock_warning_reported: bool,
 }
 
 /// The certificate renewal state of this agent.
 pub(super) struct Renewals {
     folder: PathBuf,
     clock: TrustClock,
-    time: ClockNote,
+    time: ClockFile,
     key: MemberKey,
     own: Identity,
     cluster: Option<ClusterName>,
     hubs: Vec<SocketAddr>,
     peers: Vec<SocketAddr>,
     trust: Trust,
-    keeper: TrustKeeper,
+    keeper: TrustUpdater,
     state: Mutex<State>,
 }
 
@@ -103,7 +103,7 @@ impl Renewals {
     pub(super) fn open(
         config: &AgentConfig,
         clock: TrustClock,
-        time: ClockNote,
+        time: ClockFile,
         credentials: Credentials,
     ) -> Result<(Arc<Self>, Credentials), RenewalError> {
         let trust_path = config.state.join(TRUST_FILE);
@@ -119,8 +119,8 @@ impl Renewals {
             renewed: None,
             backoff: Backoff::new(bounds),
             next: Instant::now(),
-            unheard: false,
-            clock_told: false,
+            failure_reported: false,
+            clock_warning_reported: false,
         };
         let renewals = Self {
             folder: config.state.clone(),
@@ -129,14 +129,14 @@ impl Renewals {
             cluster: credentials.identity().cluster().cloned(),
             hubs: config.hubs.clone(),
             peers: super::watch::remembered_peers(config),
-            keeper: TrustKeeper::new(&trust_path, trust.version()),
+            keeper: TrustUpdater::new(&trust_path, trust.version()),
             clock,
             time,
             trust,
             state: Mutex::new(state),
         };
         let expired = credentials.validity().not_after <= renewals.clock.now();
-        let own = if expired { renewals.by_own_issuer() } else { None };
+        let own = if expired { renewals.renew_locally() } else { None };
         let fresh = match own {
             Some(grant) => {
                 let fresh = grant.credentials(&renewals.key)?;
@@ -157,7 +157,7 @@ impl Renewals {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn by_own_issuer(&self) -> Option<RenewGrant> {
+    fn renew_locally(&self) -> Option<RenewGrant> {
         let issuer = self.state().issuer.clone()?;
         let request = self.key.signing_request().ok()?;
         match issuer.renew(&request, &self.own, self.clock.now(), None) {
@@ -176,8 +176,8 @@ impl Renewals {
         lead: Option<MemberId>,
         entitled: bool,
     ) -> Result<(), String> {
-        self.time.keep().map_err(|e| e.to_string())?;
-        self.tell_clock(member);
+        self.time.persist_if_due().map_err(|e| e.to_string())?;
+        self.report_clock_change(member);
         let present = member.commons.transport.credentials();
         let now = self.clock.now();
         let due = now >= present.renew_at() || present.ca_key_hash() != self.trust.active();
@@ -209,9 +209,9 @@ impl Renewals {
         codeco_transport::identity::KeyHash::of_certificate(issuer.ca()) == Ok(self.trust.active())
     }
 
-    fn tell_clock(&self, member: &Member) {
+    fn report_clock_change(&self, member: &Member) {
         let behind = self.clock.is_behind();
-        if std::mem::replace(&mut self.state().clock_told, behind) == behind {
+        if std::mem::replace(&mut self.state().clock_warning_reported, behind) == behind {
             return;
         }
         let (kind, message) = if behind {
@@ -223,11 +223,17 @@ impl Renewals {
         } else {
             (EventType::Normal, "its wall clock is right again")
         };
-        self.tell(member, kind, "ClockUnknown", message.into());
+        self.record_event(member, kind, "ClockUnknown", message.into());
     }
 
-    fn tell(&self, member: &Member, kind: EventType, reason: &'static str, message: String) {
-        member.events.tell(Note { kind, reason, object_kind: "Node", object: member.name.clone(), message });
+    fn record_event(&self, member: &Member, kind: EventType, reason: &'static str, message: String) {
+        member.events.record(NewEvent {
+            kind,
+            reason,
+            object_kind: "Node",
+            object: member.name.clone(),
+            message,
+        });
     }
 
     /// Requests a new certificate: first from hubs, then from the local issuer, then from other issuers in
@@ -248,43 +254,51 @@ impl Renewals {
         }
         let signing_request = self.key.signing_request().map_err(|e| e.to_string())?;
         let request = RenewRequest { signing_request, issuer_request };
-        let mut said = Vec::new();
-        for source in self.hubs_first(member) {
+        let mut errors = Vec::new();
+        for source in self.connected_hubs(member) {
             match member.commons.transport.renew_at(source.address, source.expected, &request).await {
                 // The hub may not know yet that this node is the lead.
                 Ok(grant) if !due && grant.made_issuer.is_none() => {
-                    self.wait();
+                    self.back_off();
                     return Ok(());
                 }
-                Ok(grant) => return self.take(member, present, &grant, issuer_key, "a hub"),
-                Err(error) => said.push(error.to_string()),
+                Ok(grant) => return self.install_grant(member, present, &grant, issuer_key, "a hub"),
+                Err(error) => errors.push(error.to_string()),
             }
         }
-        if let Some(grant) = self.by_own_issuer().filter(|grant| self.is_active(grant)) {
-            return self.take(member, present, &grant, None, "this node's own issuer");
+        if let Some(grant) = self.renew_locally().filter(|grant| self.is_active(grant)) {
+            return self.install_grant(member, present, &grant, None, "this node's own issuer");
         }
         // Ask concurrently, so that unresponsive members do not delay the others.
         let transport = &member.commons.transport;
-        let ask = |source: Source| transport.renew_at(source.address, source.expected, &request).boxed();
-        let mut asked: FuturesUnordered<_> = self.others(member, lead).into_iter().map(ask).collect();
+        let ask =
+            |source: RenewalSource| transport.renew_at(source.address, source.expected, &request).boxed();
+        let mut asked: FuturesUnordered<_> =
+            self.fallback_sources(member, lead).into_iter().map(ask).collect();
         while let Some(answer) = asked.next().await {
             match answer {
                 Ok(grant) => {
-                    return self.take(member, present, &grant, issuer_key, "the issuer of this cluster");
+                    return self.install_grant(
+                        member,
+                        present,
+                        &grant,
+                        issuer_key,
+                        "the issuer of this cluster",
+                    );
                 }
-                Err(error) => said.push(error.to_string()),
+                Err(error) => errors.push(error.to_string()),
             }
         }
-        self.wait();
-        if due && !std::mem::replace(&mut self.state().unheard, true) {
+        self.back_off();
+        if due && !std::mem::replace(&mut self.state().failure_reported, true) {
             let message =
-                format!("its certificate is due for renewal, but nobody gave one: {}", said.join("; "));
-            self.tell(member, EventType::Warning, "CertificateNotRenewed", message);
+                format!("its certificate is due for renewal, but nobody gave one: {}", errors.join("; "));
+            self.record_event(member, EventType::Warning, "CertificateNotRenewed", message);
         }
         Ok(())
     }
 
-    fn wait(&self) {
+    fn back_off(&self) {
         let mut state = self.state();
         let wait = state.backoff.next_wait(&mut fastrand::Rng::new());
         state.next = Instant::now() + wait;
@@ -295,12 +309,12 @@ impl Renewals {
     }
 
     /// Returns the connected hubs.
-    fn hubs_first(&self, member: &Member) -> Vec<Source> {
+    fn connected_hubs(&self, member: &Member) -> Vec<RenewalSource> {
         let links = member.commons.links();
         let hubs = links.values().filter(|linked| linked.connection.identity().is_hub());
-        let source = |linked: &codeco_actors::fabric::Linked| Source {
+        let source = |linked: &codeco_actors::fabric::PeerLink| RenewalSource {
             address: linked.connection.remote_addr(),
-            expected: Expected::Hub,
+            expected: ExpectedPeer::Hub,
         };
         hubs.map(source).take(ASKED_MAX).collect()
     }
@@ -308,11 +322,11 @@ impl Renewals {
     /// Returns the other sources: the cluster's known issuers and its lead. A node without any connection,
     /// for example because its certificate has expired, also tries the configured hubs and the remembered
     /// peers.
-    fn others(&self, member: &Member, lead: Option<MemberId>) -> Vec<Source> {
+    fn fallback_sources(&self, member: &Member, lead: Option<MemberId>) -> Vec<RenewalSource> {
         let Some(cluster) = self.cluster.clone() else { return Vec::new() };
-        let node = Expected::NodeOf(cluster);
+        let node = ExpectedPeer::NodeOf(cluster);
         let links = member.commons.links();
-        let mut addresses: Vec<(SocketAddr, Expected)> = member.commons.with_views(|views| {
+        let mut addresses: Vec<(SocketAddr, ExpectedPeer)> = member.commons.with_views(|views| {
             let certify = views.iter().filter(|view| {
                 let lead = lead == Some(view.identity.id);
                 lead || view.certificate().is_some_and(|fact| fact.issuer.is_some())
@@ -326,17 +340,17 @@ impl Renewals {
                 .collect()
         });
         if links.is_empty() {
-            addresses.extend(self.hubs.iter().map(|hub| (*hub, Expected::Hub)));
+            addresses.extend(self.hubs.iter().map(|hub| (*hub, ExpectedPeer::Hub)));
             let mut peers = self.peers.clone();
             fastrand::shuffle(&mut peers);
             addresses.extend(peers.into_iter().map(|peer| (peer, node.clone())));
         }
-        let sources = addresses.into_iter().map(|(address, expected)| Source { address, expected });
+        let sources = addresses.into_iter().map(|(address, expected)| RenewalSource { address, expected });
         sources.take(2 * ASKED_MAX).collect()
     }
 
     /// Saves and activates a new certificate. Running replicas and connections are not affected.
-    fn take(
+    fn install_grant(
         &self,
         member: &Member,
         present: &Credentials,
@@ -363,7 +377,7 @@ impl Renewals {
         {
             issuer.save(&self.folder.join(ISSUER_FILE)).map_err(|e| e.to_string())?;
             let message = "may certify the nodes of its cluster while no hub can be reached".to_owned();
-            self.tell(member, EventType::Normal, "IssuerGranted", message);
+            self.record_event(member, EventType::Normal, "IssuerGranted", message);
             self.state().issuer = Some(Arc::new(issuer));
         }
         let expires = fresh.validity().not_after;
@@ -375,10 +389,10 @@ impl Renewals {
             let mut state = self.state();
             state.renewals = state.renewals.saturating_add(1);
             state.renewed = Some(now);
-            state.unheard = false;
+            state.failure_reported = false;
             state.backoff.reset();
         }
-        self.tell(
+        self.record_event(
             member,
             EventType::Normal,
             "CertificateRenewed",
@@ -391,7 +405,7 @@ impl Renewals {
 #[async_trait]
 impl RenewHandler for Renewals {
     /// Certifies a node of this cluster, if this node has been granted an issuer.
-    async fn renew(&self, asker: Asker, request: RenewRequest) -> Result<RenewGrant, String> {
+    async fn renew(&self, asker: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
         let issuer = self.state().issuer.clone().filter(|issuer| self.may_issue(issuer));
         let issuer = issuer.ok_or("this node certifies nobody: ask a hub or the lead of the cluster")?;
         if self.trust.is_member_revoked(asker.identity().id) {

@@ -5,19 +5,21 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::evidence::Note;
+use codeco_actors::evidence::NewEvent;
 use codeco_actors::journal::Journal;
 use codeco_actors::process::Member;
 use codeco_actors::supervision::ChildRef;
-use codeco_actors::swm::actor::{Effects, Restore, Started, WRITER};
+use codeco_actors::swm::actor::{Effects, Restore, RestoredCore, WRITER};
 use codeco_placement::decision::Decision;
 use codeco_placement::election::elector::{
-    Elector, ElectorConfig, ElectorInput, ElectorNote, ElectorOutput, founding,
+    Elector, ElectorConfig, ElectorInput, ElectorNote, ElectorOutput, founding_journal,
 };
 use codeco_placement::election::electorate::{Electorate, Voter};
+use codeco_placement::facts::{
+    LeadDigest, PublishedCopies, RunDetails, brake_fact, cluster_fact, electorate_fact,
+};
 use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
-use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Upkeep};
-use codeco_placement::telling::{CopiesTold, Gist, RunWords, brake_fact, cluster_fact, electorate_fact};
+use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Maintenance};
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::{ARCH_LABEL, architecture};
 use codeco_protocol::gossip::{Fact, FactKey};
@@ -30,10 +32,10 @@ use futures::FutureExt as _;
 
 use super::options::AgentConfig;
 use super::rebalancing::PLAN_WITHIN;
-use super::watch::Seat;
-use super::workloads::{Workloads, WorkloadsMessage, told_of};
-use crate::runtime::Room;
-use crate::scheduler::Hold;
+use super::watch::ElectorStatus;
+use super::workloads::{Workloads, WorkloadsMessage, capacity_inputs};
+use crate::runtime::NodeCapacity;
+use crate::scheduler::CapacityHold;
 
 /// Restores the ledger from its journal, the node's capacity and the runtime's list of replicas.
 pub(super) fn restore_ledger(
@@ -62,11 +64,12 @@ pub(super) fn restore_ledger(
             ledger_config.first_nonce = boot_now().0 << 8;
             let opened = open(path).await?;
             let (ledger, outputs) = Ledger::recover(ledger_config, &opened.records, Incarnation::random());
-            let room = workloads.room_now().unwrap_or(Room { capacity, ..Room::default() });
-            let mut inputs = Vec::from(told_of(room));
-            inputs.extend(workloads.listed(&ledger).await?);
+            let room =
+                workloads.reported_capacity().unwrap_or(NodeCapacity { capacity, ..NodeCapacity::default() });
+            let mut inputs = Vec::from(capacity_inputs(room));
+            inputs.extend(workloads.startup_inputs(&ledger).await?);
             inputs.extend(lead().map(LedgerInput::LeadIs));
-            Ok(Started { core: ledger, journal: opened.journal, outputs, inputs })
+            Ok(RestoredCore { core: ledger, journal: opened.journal, outputs, inputs })
         }
         .boxed()
     })
@@ -99,7 +102,7 @@ pub(super) fn restore_elector(
             let (core, outputs) =
                 Elector::recover(elector_config, &opened.records, Incarnation::random(), boot_now())
                     .map_err(|e| format!("{ELECTION_JOURNAL}: {e}"))?;
-            Ok(Started { core, journal: opened.journal, outputs, inputs: vec![ElectorInput::Tick] })
+            Ok(RestoredCore { core, journal: opened.journal, outputs, inputs: vec![ElectorInput::Tick] })
         }
         .boxed()
     })
@@ -119,12 +122,12 @@ pub(super) fn set_journals_aside(folder: &std::path::Path) -> std::io::Result<()
 pub(super) fn found_electorate(folder: &std::path::Path, own: MemberId) -> Result<(), JournalError> {
     let voter = Voter { member: own, incarnation: Incarnation::random() };
     let mut opened = Journal::open(&folder.join(ELECTION_JOURNAL), WRITER)?;
-    opened.journal.compact(&founding(voter, Vec::new()), WRITER)
+    opened.journal.compact(&founding_journal(voter, Vec::new()), WRITER)
 }
 
 async fn open<R: codeco_protocol::wire::WireMessage + Send + 'static>(
     path: PathBuf,
-) -> Result<codeco_actors::journal::Opened<R>, String> {
+) -> Result<codeco_actors::journal::OpenedJournal<R>, String> {
     let opened = tokio::task::spawn_blocking(move || Journal::open(&path, WRITER)).await;
     let opened: Result<_, JournalError> = opened.map_err(|e| e.to_string())?;
     let opened = opened.map_err(|e| e.to_string())?;
@@ -153,11 +156,11 @@ pub(super) struct LedgerEffects {
     pub(super) member: Arc<Member>,
     pub(super) workloads: Arc<Workloads>,
     pub(super) actor: ChildRef<WorkloadsMessage>,
-    pub(super) told: Mutex<CopiesTold>,
+    pub(super) published: Mutex<PublishedCopies>,
 }
 
 impl LedgerEffects {
-    fn pass(&self, message: WorkloadsMessage) {
+    fn send_to_workloads(&self, message: WorkloadsMessage) {
         // If the actor has failed, its supervisor also restarts the ledger, which then repeats its orders.
         let _ = self.actor.send(message);
     }
@@ -166,10 +169,12 @@ impl LedgerEffects {
 impl Effects<Ledger> for LedgerEffects {
     fn carry_out(&self, output: LedgerOutput) {
         match output {
-            LedgerOutput::Start(workload) => self.pass(WorkloadsMessage::Start(workload)),
-            LedgerOutput::Stop { replica, token } => self.pass(WorkloadsMessage::Stop(replica, token)),
-            LedgerOutput::LeaseUntil(until) => self.pass(WorkloadsMessage::Lease(until)),
-            LedgerOutput::Note(note) => self.member.events.tell(ledger_note(&self.member, note)),
+            LedgerOutput::Start(workload) => self.send_to_workloads(WorkloadsMessage::Start(workload)),
+            LedgerOutput::Stop { replica, token } => {
+                self.send_to_workloads(WorkloadsMessage::Stop(replica, token))
+            }
+            LedgerOutput::LeaseUntil(until) => self.send_to_workloads(WorkloadsMessage::Lease(until)),
+            LedgerOutput::Note(note) => self.member.events.record(ledger_note(&self.member, note)),
             LedgerOutput::Journal(_) | LedgerOutput::Send { .. } => {}
         }
     }
@@ -189,22 +194,22 @@ impl Effects<Ledger> for LedgerEffects {
             fact.term = ledger.term();
             fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; "));
         });
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        let news = told.news(ledger, |replica, token| {
+        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let news = published.updates(ledger, |replica, token| {
             let run = self.workloads.run_of(replica, token)?;
-            Some(RunWords { message: run.message, pid: run.pid, restarts: run.restarts, since: run.since })
+            Some(RunDetails { message: run.message, pid: run.pid, restarts: run.restarts, since: run.since })
         });
         for fact in news.iter().filter_map(|(_, fact)| fact.as_ref()) {
             self.member.learn_app(fact.replica.app, &fact.app);
         }
-        let news = self.member.commons.publish(|state| told.publish(state, news));
+        let news = self.member.commons.publish(|state| published.publish(state, news));
         if news {
-            self.member.commons.tell_soon();
+            self.member.commons.flush_facts_soon();
         }
     }
 }
 
-fn ledger_note(member: &Member, note: LedgerNote) -> Note {
+fn ledger_note(member: &Member, note: LedgerNote) -> NewEvent {
     let (kind, reason, message) = match note {
         LedgerNote::SlotsExhausted => (
             EventType::Warning,
@@ -229,13 +234,13 @@ fn ledger_note(member: &Member, note: LedgerNote) -> Note {
         LedgerNote::StaleOrder(term) => {
             (EventType::Warning, "StaleOrder", format!("an order of term {term} was refused"))
         }
-        LedgerNote::Upkeep(Upkeep::Open) => {
+        LedgerNote::Maintenance(Maintenance::Open) => {
             (EventType::Normal, "Opened", "an operator lets work come to this node again".into())
         }
-        LedgerNote::Upkeep(Upkeep::Cordoned) => {
+        LedgerNote::Maintenance(Maintenance::Cordoned) => {
             (EventType::Normal, "Cordoned", "an operator keeps new work away from this node".into())
         }
-        LedgerNote::Upkeep(Upkeep::Draining) => {
+        LedgerNote::Maintenance(Maintenance::Draining) => {
             (EventType::Normal, "Draining", "an operator has the work of this node moved elsewhere".into())
         }
         LedgerNote::WaitsOutEarlierLife(wait) => (
@@ -245,7 +250,7 @@ fn ledger_note(member: &Member, note: LedgerNote) -> Note {
                 "fenced replicas of its journal do not run here: they start anew in {wait}, in case this disk is a copy"
             ),
         ),
-        LedgerNote::Disowned(former) => (
+        LedgerNote::ForeignJournal(former) => (
             EventType::Warning,
             "JournalDisowned",
             format!(
@@ -258,7 +263,7 @@ fn ledger_note(member: &Member, note: LedgerNote) -> Note {
             "no lead has answered in time: replicas that need a lease are stopped, all others run on".into(),
         ),
     };
-    Note { kind, reason, object_kind: "Node", object: member.name.clone(), message }
+    NewEvent { kind, reason, object_kind: "Node", object: member.name.clone(), message }
 }
 
 /// Carries out the outputs of the elector and its lead, and publishes their state.
@@ -267,32 +272,32 @@ pub(super) struct ElectorEffects {
     pub(super) cluster: ClusterName,
     pub(super) name: NodeName,
     pub(super) labels: Vec<(String, String)>,
-    pub(super) seat: Arc<Seat>,
+    pub(super) elector_status: Arc<ElectorStatus>,
     /// Boot time and wall time at which the current brake engaged.
     pub(super) braked: Mutex<Option<(BootTime, WallTime)>>,
     pub(super) workloads: Arc<Workloads>,
     /// Changes while replicas on drained nodes wait for a plan.
     pub(super) drained: tokio::sync::watch::Sender<u64>,
     /// The last published summary and the time of its publication.
-    pub(super) told: Mutex<Option<(BootTime, Gist)>>,
+    pub(super) published: Mutex<Option<(BootTime, LeadDigest)>>,
 }
 
 /// Interval for publishing values outside the summary, such as free resources. Computing them scans every
 /// node, and the lead receives several messages per node each second.
-const REST_EVERY: Micros = Micros::from_millis(250);
+const FULL_PUBLISH_INTERVAL: Micros = Micros::from_millis(250);
 
 impl Effects<Elector> for ElectorEffects {
     fn carry_out(&self, output: ElectorOutput) {
         match output {
             ElectorOutput::Lead(LeadOutput::Decided(decision)) => {
-                self.hold_room(&decision);
-                self.member.decisions.keep(&decision);
+                self.hold_capacity(&decision);
+                self.member.decisions.append(&decision);
             }
             ElectorOutput::Lead(LeadOutput::Note(note)) => {
-                self.member.events.tell(lead_note(&self.member, &self.cluster, note));
+                self.member.events.record(lead_note(&self.member, &self.cluster, note));
             }
             ElectorOutput::Note(note) => {
-                self.member.events.tell(elector_note(&self.member, &self.cluster, note));
+                self.member.events.record(elector_note(&self.member, &self.cluster, note));
             }
             ElectorOutput::Lead(_) | ElectorOutput::Journal(_) | ElectorOutput::Send { .. } => {}
         }
@@ -300,30 +305,31 @@ impl Effects<Elector> for ElectorEffects {
 
     fn observe(&self, elector: &Elector) {
         let now = boot_now();
-        let office = elector.in_office();
-        if self.seat.set(office.map(Lead::term), elector.peers().collect()) {
-            self.member.commons.touch();
+        let office = elector.elected_lead();
+        if self.elector_status.set(office.map(Lead::term), elector.peers().collect()) {
+            self.member.commons.notify_fleet_change();
         }
         match office {
             // A lead whose lease has expired publishes nothing. Other members see its last facts together
             // with their age.
-            Some(lead) if elector.leads(now) => {
-                if lead.asks_for_plan(now) {
+            Some(lead) if elector.is_leading(now) => {
+                if lead.needs_drain_plan(now) {
                     self.drained.send_replace(now.0);
                 }
-                let gist = Gist::of(lead, elector);
-                let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-                let known = told.is_some_and(|(at, known)| known == gist && now.since(at) < REST_EVERY);
+                let digest = LeadDigest::of(lead, elector);
+                let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+                let known = published
+                    .is_some_and(|(at, known)| known == digest && now.since(at) < FULL_PUBLISH_INTERVAL);
                 if !known {
-                    *told = Some((now, gist));
+                    *published = Some((now, digest));
                     self.publish(lead, elector, now);
                 }
             }
             Some(_) => {}
             None => {
-                *self.told.lock().unwrap_or_else(PoisonError::into_inner) = None;
-                self.name_services(None);
-                if let Some(office) = self.workloads.office.get() {
+                *self.published.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                self.update_service_names(None);
+                if let Some(office) = self.workloads.lead_scheduler.get() {
                     office.set(None);
                 }
                 self.member.commons.publish(|state| {
@@ -338,19 +344,19 @@ impl Effects<Elector> for ElectorEffects {
 
 impl ElectorEffects {
     /// Holds the capacity reserved for a replica, so that foreign pods are not scheduled into it.
-    fn hold_room(&self, decision: &Decision) {
+    fn hold_capacity(&self, decision: &Decision) {
         let (Some(office), Some(node), Some(token)) =
-            (self.workloads.office.get(), &decision.chosen, decision.token)
+            (self.workloads.lead_scheduler.get(), &decision.chosen, decision.token)
         else {
             return;
         };
         let (replica, resources) = (decision.replica.clone(), decision.resources.clone());
-        office.hold(Hold { node: node.clone(), replica, token, resources });
+        office.hold(CapacityHold { node: node.clone(), replica, token, resources });
     }
 
     /// Updates the services that need network names. A lead that is not ready yet has incomplete knowledge
     /// and counts as no lead.
-    fn name_services(&self, lead: Option<&Lead>) {
+    fn update_service_names(&self, lead: Option<&Lead>) {
         let Some(names) = self.workloads.names.get() else { return };
         let lead = lead.filter(|lead| lead.is_ready());
         names.send_if_modified(|known| {
@@ -375,12 +381,12 @@ impl ElectorEffects {
     }
 
     fn publish(&self, lead: &Lead, elector: &Elector, now: BootTime) {
-        self.name_services(Some(lead));
+        self.update_service_names(Some(lead));
         for (replica, mandate) in lead.mandates() {
             self.member.learn_app(replica.app, &mandate.context.name);
         }
         let fact = cluster_fact(&self.cluster, &self.name, &self.labels, lead);
-        if let Some(office) = self.workloads.office.get() {
+        if let Some(office) = self.workloads.lead_scheduler.get() {
             office.set(Some(&fact).filter(|fact| fact.ready));
         }
         let commons = &self.member.commons;
@@ -389,7 +395,7 @@ impl ElectorEffects {
         commons.publish_fact(&FactKey::Cluster, Fact::Cluster(Box::new(fact)));
         if !known {
             // Publish at once: members have no lead until they receive this fact.
-            commons.tell_now();
+            commons.flush_facts();
         }
         let Some(fact) = electorate_fact(lead, elector, now) else { return };
         self.member.commons.publish_fact(&FactKey::Electorate, Fact::Electorate(Box::new(fact)));
@@ -416,7 +422,7 @@ impl ElectorEffects {
     }
 }
 
-fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Note {
+fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> NewEvent {
     let name = |id: MemberId| {
         let view = member.commons.view(id).and_then(|view| view.member().map(|fact| fact.name.clone()));
         view.unwrap_or_else(|| if id == member.commons.own.id { member.name.clone() } else { id.to_string() })
@@ -431,7 +437,7 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> No
             "Elected",
             format!("a majority of the voters has chosen {} for term {}", member.name, term.number),
         ),
-        ElectorNote::Resigned(term, why) => (
+        ElectorNote::SteppedDown(term, why) => (
             EventType::Warning,
             "Resigned",
             format!("{} leads no longer, term {}: {why}", member.name, term.number),
@@ -453,26 +459,26 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> No
             format!("records of the lead cannot be read and were not taken: {why}"),
         ),
     };
-    Note { kind, reason, object_kind: "Cluster", object: cluster.to_string(), message }
+    NewEvent { kind, reason, object_kind: "Cluster", object: cluster.to_string(), message }
 }
 
-fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> Note {
+fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> NewEvent {
     use EventType::{Normal, Warning};
-    let of_cluster = |kind, reason, message| Note {
+    let of_cluster = |kind, reason, message| NewEvent {
         kind,
         reason,
         object_kind: "Cluster",
         object: cluster.to_string(),
         message,
     };
-    let of_node = |kind, reason, name: &NodeName, message: String| Note {
+    let of_node = |kind, reason, name: &NodeName, message: String| NewEvent {
         kind,
         reason,
         object_kind: "Node",
         object: name.to_string(),
         message,
     };
-    let of_replica = |kind, reason, replica: &codeco_protocol::ids::ReplicaId, message| Note {
+    let of_replica = |kind, reason, replica: &codeco_protocol::ids::ReplicaId, message| NewEvent {
         kind,
         reason,
         object_kind: "Replica",
@@ -480,7 +486,7 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> Note {
         message,
     };
     match note {
-        LeadNote::TookOffice(term) => {
+        LeadNote::TermStarted(term) => {
             of_cluster(Normal, "TookOffice", format!("a lead took office, term {term}"))
         }
         LeadNote::Ready(term) => of_cluster(
@@ -517,7 +523,7 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> Note {
             &replica,
             format!("the copy on node {node} is to give way to {other}, which is of a higher class and fits nowhere"),
         ),
-        LeadNote::Stays(replica, node, why) => {
+        LeadNote::MoveSkipped(replica, node, why) => {
             of_replica(Normal, "Stays", &replica, format!("it does not move to node {node} as planned: {why}"))
         }
         LeadNote::Revoked(replica, node, token) => of_replica(
@@ -553,7 +559,7 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> Note {
             &replica,
             format!("node {node} may run it as `autonomous`: `fence` waits for that node, or for `codeco node forget {cluster}/{node}`"),
         ),
-        LeadNote::HomeHeard(replica) => {
+        LeadNote::HomeBack(replica) => {
             of_replica(Normal, "HomeHeard", &replica, "its home is heard again: it may run here".into())
         }
         LeadNote::Rehomed(replica, home) => of_replica(
@@ -568,7 +574,7 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> Note {
             format!(
                 "{} of {} nodes went missing at once: what was left behind there waits for them, until enough are back \
                  or an operator says `codeco brake release {cluster}`",
-                missing.silent, missing.of
+                missing.silent, missing.total
             ),
         ),
         LeadNote::BrakeReleased { by_operator } => of_cluster(

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use codeco_actors::evidence::Note;
-use codeco_actors::fabric::Watcher;
-use codeco_actors::process::{Member, Pace, PeriodicMessage, following_child};
+use codeco_actors::evidence::NewEvent;
+use codeco_actors::fabric::LinksObserver;
+use codeco_actors::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
 use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_actors::swm::actor::CoreMessage;
 use codeco_membership::Liveness;
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::election::electorate::Electorate;
+use codeco_placement::facts::{gossiped_electorate, gossiped_term};
 use codeco_placement::ledger::{Ledger, LedgerInput};
-use codeco_placement::telling::{heard_electorate, heard_term};
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, NodeName};
 use codeco_protocol::token::Term;
@@ -32,7 +32,7 @@ pub(super) struct AgentWatcher {
     cluster: ClusterName,
     name: NodeName,
     peers_file: PathBuf,
-    seat: Arc<Seat>,
+    elector_status: Arc<ElectorStatus>,
     known: Mutex<HighestTerm>,
 }
 
@@ -40,24 +40,24 @@ pub(super) struct AgentWatcher {
 #[derive(Debug, Default)]
 struct HighestTerm {
     term: Option<Term>,
-    looked_at: Option<u64>,
+    checked_version: Option<u64>,
 }
 
 /// The state of this process's elector, shared with other actors.
 #[derive(Debug, Default)]
-pub(super) struct Seat(Mutex<(Option<Term>, Vec<MemberId>)>);
+pub(super) struct ElectorStatus(Mutex<(Option<Term>, Vec<MemberId>)>);
 
-impl Seat {
+impl ElectorStatus {
     /// Sets the term in which the elector is leading, and its peers: the members whose votes it may need, or
     /// that may need its vote. Returns `true` if anything changed.
-    pub(super) fn set(&self, office: Option<Term>, peers: Vec<MemberId>) -> bool {
+    pub(super) fn set(&self, leading_term: Option<Term>, peers: Vec<MemberId>) -> bool {
         let mut seat = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let news = *seat != (office, peers.clone());
-        *seat = (office, peers);
-        news
+        let changed = *seat != (leading_term, peers.clone());
+        *seat = (leading_term, peers);
+        changed
     }
 
-    pub(super) fn office(&self) -> Option<Term> {
+    pub(super) fn leading_term(&self) -> Option<Term> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).0
     }
 
@@ -73,19 +73,19 @@ impl AgentWatcher {
             cluster: cluster.clone(),
             name: config.name.clone(),
             peers_file: config.state.join(PEERS_FILE),
-            seat: Arc::new(Seat::default()),
+            elector_status: Arc::new(ElectorStatus::default()),
             known: Mutex::default(),
         }
     }
 
     /// Returns the shared status of this process's elector.
-    pub(super) fn seat(&self) -> Arc<Seat> {
-        Arc::clone(&self.seat)
+    pub(super) fn elector_status(&self) -> Arc<ElectorStatus> {
+        Arc::clone(&self.elector_status)
     }
 
     /// Returns the cluster's electorate, as published by the lead with the highest term.
     fn electorate(&self) -> Option<(Term, Electorate)> {
-        self.member.commons.with_views(|views| heard_electorate(views, &self.cluster))
+        self.member.commons.with_views(|views| gossiped_electorate(views, &self.cluster))
     }
 }
 
@@ -102,38 +102,38 @@ pub(super) fn remembered_peers(config: &AgentConfig) -> Vec<SocketAddr> {
 
 impl AgentWatcher {
     /// Returns the highest term in which any member claims to lead this cluster.
-    fn heard(&self) -> Option<Term> {
-        self.member.commons.with_views(|views| heard_term(views, &self.cluster))
+    fn highest_published_term(&self) -> Option<Term> {
+        self.member.commons.with_views(|views| gossiped_term(views, &self.cluster))
     }
 }
 
-impl Watcher for AgentWatcher {
+impl LinksObserver for AgentWatcher {
     /// Returns the member that claims to lead this cluster in the highest known term.
     fn lead(&self) -> Option<MemberId> {
-        let (own, office) = (self.member.commons.own.id, self.seat.office());
-        let number = self.member.commons.known_number();
+        let (own, office) = (self.member.commons.own.id, self.elector_status.leading_term());
+        let number = self.member.commons.fleet_change_count();
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.looked_at != Some(number) {
-            known.term = known.term.max(self.heard());
-            known.looked_at = Some(number);
+        if known.checked_version != Some(number) {
+            known.term = known.term.max(self.highest_published_term());
+            known.checked_version = Some(number);
         }
         known.term = known.term.max(office);
         known.term.map(|term| term.owner).filter(|lead| *lead != own || office.is_some())
     }
 
-    fn kept(&self) -> Vec<MemberId> {
-        let mut kept = self.seat.peers();
+    fn pinned_members(&self) -> Vec<MemberId> {
+        let mut kept = self.elector_status.peers();
         kept.extend(self.lead());
         kept
     }
 
-    fn changed(&self, member: &Identity, liveness: Liveness) {
+    fn on_liveness_change(&self, member: &Identity, liveness: Liveness) {
         let kind = match liveness {
             Liveness::Alive | Liveness::Left => EventType::Normal,
             Liveness::Suspect | Liveness::Dead => EventType::Warning,
         };
         let name = self.member.commons.view(member.id).and_then(|view| view.member().map(|f| f.name.clone()));
-        self.member.events.tell(Note {
+        self.member.events.record(NewEvent {
             kind,
             reason: "MemberChanged",
             object_kind: "Member",
@@ -146,7 +146,7 @@ impl Watcher for AgentWatcher {
         });
     }
 
-    fn cut_off(&self, cut_off: bool) {
+    fn on_cut_off(&self, cut_off: bool) {
         self.member.update(|fact| fact.cut_off = cut_off);
         let (kind, message) = if cut_off {
             (
@@ -156,7 +156,7 @@ impl Watcher for AgentWatcher {
         } else {
             (EventType::Normal, "hears other members again")
         };
-        self.member.events.tell(Note {
+        self.member.events.record(NewEvent {
             kind,
             reason: "CutOff",
             object_kind: "Node",
@@ -165,11 +165,11 @@ impl Watcher for AgentWatcher {
         });
     }
 
-    fn superseded(&self) {
-        self.member.note_superseded("Node", "it takes no more leases, so its `fence` replicas end");
+    fn on_superseded(&self) {
+        self.member.report_superseded("Node", "it takes no more leases, so its `fence` replicas end");
     }
 
-    fn peers_known(&self, peers: Vec<SocketAddr>) {
+    fn on_peer_addresses(&self, peers: Vec<SocketAddr>) {
         // The file only speeds up the next start, so errors are ignored.
         if let Ok(text) = serde_json::to_string(&peers) {
             let temporary = self.peers_file.with_extension("new");
@@ -191,16 +191,16 @@ pub(super) fn follow_lead(
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let (watcher, member) = (Arc::clone(watcher), Arc::clone(member));
     let (ledger, elector) = (ledger.clone(), elector.clone());
-    let told = Arc::new(Mutex::new(None));
-    let pace = Pace { least: Duration::from_millis(50), most: Duration::from_secs(1) };
-    let follows = vec![member.commons.follow_known()];
-    following_child("follow-lead", policy, pace, follows, move || {
+    let last_sent = Arc::new(Mutex::new(None));
+    let interval = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
+    let follows = vec![member.commons.subscribe_fleet_changes()];
+    change_driven_child("follow-lead", policy, interval, follows, move || {
         let (watcher, member) = (Arc::clone(&watcher), Arc::clone(&member));
-        let (ledger, elector, told) = (ledger.clone(), elector.clone(), Arc::clone(&told));
+        let (ledger, elector, last_sent) = (ledger.clone(), elector.clone(), Arc::clone(&last_sent));
         async move {
             let lead = watcher.lead();
             if let Some(lead) = lead {
-                member.commons.post.set_lead(lead);
+                member.commons.router.set_lead(lead);
             }
             if member.fact().lead != lead
                 && lead
@@ -209,11 +209,14 @@ pub(super) fn follow_lead(
                 member.update(|fact| fact.lead = lead);
             }
             let electorate = watcher.electorate();
-            let mut told = told.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut told = last_sent.lock().unwrap_or_else(PoisonError::into_inner);
             if *told != electorate
                 && let Some((term, voters)) = electorate.clone()
                 && elector
-                    .try_send(CoreMessage::Input(ElectorInput::Heard { term, electorate: voters }))
+                    .try_send(CoreMessage::Input(ElectorInput::GossipedElectorate {
+                        term,
+                        electorate: voters,
+                    }))
                     .is_ok()
             {
                 *told = electorate;

@@ -3,7 +3,7 @@
 mod events;
 mod hosts;
 mod listing;
-mod trial;
+mod probation;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use codeco_actors::clock::wall_now;
-use codeco_actors::evidence::Note;
+use codeco_actors::evidence::NewEvent;
 use codeco_actors::mailbox::Tracked;
 use codeco_actors::process::Member;
 use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
-use codeco_actors::swm::actor::{CoreMessage, Gatherer};
+use codeco_actors::swm::actor::{CoreMessage, InputBatcher};
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
 use codeco_protocol::api::EventType;
 use codeco_protocol::checkpoint::Reference;
@@ -23,13 +23,13 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::Workload;
+use probation::Probation;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, watch};
-use trial::Trial;
-use wanted::{Gate, Wanted};
+use wanted::{DesiredCopies, StartGate};
 
-use crate::runtime::{Names, ReplicaPhase, Room, Runtime, StartError, StopError};
-use crate::scheduler::Office;
+use crate::runtime::{DesiredServices, NodeCapacity, ReplicaPhase, Runtime, StartError, StopError};
+use crate::scheduler::LeadScheduler;
 
 /// Delay before retrying a start that failed temporarily, or a stop that was not confirmed.
 const RETRY: Duration = Duration::from_millis(500);
@@ -37,7 +37,7 @@ const RETRY: Duration = Duration::from_millis(500);
 const START_TRIES: u32 = 20;
 /// Maximum retry delay, as a multiple of `RETRY`. A start is retried indefinitely while the runtime is
 /// unavailable.
-const PATIENCE_MAX: u32 = 8;
+const BACKOFF_FACTOR_MAX: u32 = 8;
 /// Maximum number of concurrent starts.
 const STARTS_MAX: usize = 16;
 
@@ -56,13 +56,13 @@ pub(super) enum WorkloadsMessage {
 
 /// The status of a running copy, as shown to users.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Run {
+pub(super) struct RunStatus {
     pub(super) token: Token,
     pub(super) pid: Option<u32>,
     pub(super) restarts: u32,
     pub(super) message: Option<String>,
     pub(super) since: WallTime,
-    trial: Trial,
+    probation: Probation,
     /// True if the copy has channels to other services of its application.
     has_peers: bool,
 }
@@ -73,19 +73,19 @@ pub(super) struct Workloads {
     pub(super) member: Arc<Member>,
     pub(super) ledger: OnceLock<ChildRef<CoreMessage<Ledger>>>,
     /// Runtime inputs that are batched for the ledger.
-    news: Gatherer<Ledger>,
-    room: OnceLock<watch::Receiver<Room>>,
+    ledger_inputs: InputBatcher<Ledger>,
+    room: OnceLock<watch::Receiver<NodeCapacity>>,
     /// The services that need network names.
-    pub(super) names: OnceLock<watch::Sender<Option<Names>>>,
+    pub(super) names: OnceLock<watch::Sender<Option<DesiredServices>>>,
     /// The scheduler that the lead runs in a Kubernetes cluster.
-    pub(super) office: OnceLock<Office>,
-    runs: Mutex<BTreeMap<ReplicaId, Run>>,
-    wanted: Wanted,
+    pub(super) lead_scheduler: OnceLock<LeadScheduler>,
+    runs: Mutex<BTreeMap<ReplicaId, RunStatus>>,
+    wanted: DesiredCopies,
     /// Notified when a probation starts without a runtime event.
-    on_trial: Notify,
+    probation_started: Notify,
     /// Notified when a copy with peers starts.
     has_peers: Notify,
-    hosts: tokio::sync::Mutex<hosts::Written>,
+    hosts: tokio::sync::Mutex<hosts::HostsByApp>,
     starts: tokio::sync::Semaphore,
     /// Stops in progress. The ledger repeats its orders, but each stop runs only once.
     stops: Mutex<BTreeSet<(ReplicaId, Token)>>,
@@ -97,13 +97,13 @@ impl Workloads {
             runtime,
             member,
             ledger: OnceLock::new(),
-            news: Gatherer::default(),
+            ledger_inputs: InputBatcher::default(),
             room: OnceLock::new(),
             names: OnceLock::new(),
-            office: OnceLock::new(),
+            lead_scheduler: OnceLock::new(),
             runs: Mutex::default(),
-            wanted: Wanted::default(),
-            on_trial: Notify::new(),
+            wanted: DesiredCopies::default(),
+            probation_started: Notify::new(),
             has_peers: Notify::new(),
             hosts: tokio::sync::Mutex::default(),
             starts: tokio::sync::Semaphore::new(STARTS_MAX),
@@ -111,24 +111,24 @@ impl Workloads {
         })
     }
 
-    fn runs(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Run>> {
+    fn runs(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, RunStatus>> {
         self.runs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn run_of(&self, replica: &ReplicaId, token: Token) -> Option<Run> {
+    pub(super) fn run_of(&self, replica: &ReplicaId, token: Token) -> Option<RunStatus> {
         let runs = self.runs();
         runs.get(replica).filter(|run| run.token == token).cloned()
     }
 
-    fn note(&self, replica: &ReplicaId, token: Token, change: impl FnOnce(&mut Run)) {
+    fn update_run(&self, replica: &ReplicaId, token: Token, change: impl FnOnce(&mut RunStatus)) {
         let mut runs = self.runs();
-        let fresh = Run {
+        let fresh = RunStatus {
             token,
             pid: None,
             restarts: 0,
             message: None,
             since: wall_now(),
-            trial: Trial::default(),
+            probation: Probation::default(),
             has_peers: false,
         };
         let run = runs.entry(replica.clone()).or_insert_with(|| fresh.clone());
@@ -140,10 +140,12 @@ impl Workloads {
 
     /// Sets up the parts of a workload that the runtime does not handle: probation length and hosts file.
     async fn prepare(&self, workload: &Workload) {
-        let (span, has_peers) =
-            (workload.spec.min_ready(self.runtime.moment()), workload.spec.peers().next().is_some());
-        self.note(&workload.replica, workload.token, |run| {
-            (run.trial.span, run.has_peers) = (span, has_peers);
+        let (span, has_peers) = (
+            workload.spec.min_ready(self.runtime.default_min_ready()),
+            workload.spec.peers().next().is_some(),
+        );
+        self.update_run(&workload.replica, workload.token, |run| {
+            (run.probation.span, run.has_peers) = (span, has_peers);
         });
         if has_peers {
             self.write_hosts().await;
@@ -158,11 +160,11 @@ impl Workloads {
         }
     }
 
-    async fn tell_ledger(&self, replica: &ReplicaId, token: Token, fact: RuntimeFact) {
+    async fn report_to_ledger(&self, replica: &ReplicaId, token: Token, fact: RuntimeFact) {
         let Some(ledger) = self.ledger.get() else { return };
         if let Some(running) = ledger.running().await {
             let input = LedgerInput::Runtime { replica: replica.clone(), token, fact };
-            if let Some(message) = self.news.add(input) {
+            if let Some(message) = self.ledger_inputs.add(input) {
                 // If the ledger fails now, it queries the runtime again when it restarts.
                 let _ = running.send(message);
             }
@@ -176,7 +178,7 @@ impl Workloads {
         // The semaphore is never closed.
         let _permit = self.starts.acquire().await.ok()?;
         self.wanted.gate_of(&replica, token)?;
-        if self.ended_before(&replica, token).await
+        if self.has_expired_run(&replica, token).await
             && let Err(error) = self.runtime.stop(&replica, token).await
         {
             tracing::warn!(%replica, %error, "an ended run could not be cleared away");
@@ -184,15 +186,21 @@ impl Workloads {
         self.prepare(&workload).await;
         match self.runtime.start(workload.clone()).await {
             Ok(()) => {
-                self.note(&replica, token, |run| run.since = wall_now());
+                self.update_run(&replica, token, |run| run.since = wall_now());
                 None
             }
             Err(StartError::Stale { .. }) => None,
             Err(StartError::Rejected { reason, .. }) => {
-                self.tell(&replica, &workload, EventType::Warning, "Rejected", reason.clone());
+                self.record_workload_event(
+                    &replica,
+                    &workload,
+                    EventType::Warning,
+                    "Rejected",
+                    reason.clone(),
+                );
                 self.wanted.remove(&replica, token);
                 self.forget(&replica, token);
-                self.tell_ledger(&replica, token, RuntimeFact::Rejected(reason)).await;
+                self.report_to_ledger(&replica, token, RuntimeFact::Rejected(reason)).await;
                 None
             }
             Err(StartError::Unavailable(error)) => {
@@ -204,9 +212,15 @@ impl Workloads {
                 Some((workload, tries + 1))
             }
             Err(error) => {
-                self.note(&replica, token, |run| run.message = Some(error.to_string()));
-                self.tell(&replica, &workload, EventType::Warning, "StartFailed", error.to_string());
-                self.tell_ledger(&replica, token, given_up(&error)).await;
+                self.update_run(&replica, token, |run| run.message = Some(error.to_string()));
+                self.record_workload_event(
+                    &replica,
+                    &workload,
+                    EventType::Warning,
+                    "StartFailed",
+                    error.to_string(),
+                );
+                self.report_to_ledger(&replica, token, refused_start_fact(&error)).await;
                 None
             }
         }
@@ -214,11 +228,11 @@ impl Workloads {
 
     /// Returns `true` if the runtime still has a run with this token that was stopped by lease expiry. That
     /// run must be removed before the token can run again.
-    async fn ended_before(&self, replica: &ReplicaId, token: Token) -> bool {
+    async fn has_expired_run(&self, replica: &ReplicaId, token: Token) -> bool {
         self.runtime.phase(replica, token).await.is_ok_and(|phase| phase == Some(ReplicaPhase::LeaseExpired))
     }
 
-    fn tell(
+    fn record_workload_event(
         &self,
         replica: &ReplicaId,
         workload: &Workload,
@@ -227,17 +241,17 @@ impl Workloads {
         message: String,
     ) {
         let object = format!("{}/{}-{}", workload.spec.app, replica.service, replica.index);
-        self.member.events.tell(Note { kind, reason, object_kind: "Replica", object, message });
+        self.member.events.record(NewEvent { kind, reason, object_kind: "Replica", object, message });
     }
 
     /// Records an event about a replica of this node.
-    fn tell_of(&self, replica: &ReplicaId, kind: EventType, reason: &'static str, message: String) {
+    fn record_event(&self, replica: &ReplicaId, kind: EventType, reason: &'static str, message: String) {
         let object = self.member.replica_name(replica);
-        self.member.events.tell(Note { kind, reason, object_kind: "Replica", object, message });
+        self.member.events.record(NewEvent { kind, reason, object_kind: "Replica", object, message });
     }
 
     /// Stops a copy, retrying until the stop is confirmed, and then reports it to the ledger.
-    async fn stop(self: Arc<Self>, replica: ReplicaId, token: Token, starts: Option<Gate>) {
+    async fn stop(self: Arc<Self>, replica: ReplicaId, token: Token, starts: Option<StartGate>) {
         if let Some(starts) = starts {
             // Wait for any start in progress.
             let _ended = starts.lock().await;
@@ -251,15 +265,16 @@ impl Workloads {
                 }
             }
         }
-        let fact = self.left(&replica, token).await.map_or(RuntimeFact::Stopped, RuntimeFact::Left);
+        let fact =
+            self.checkpoint(&replica, token).await.map_or(RuntimeFact::Stopped, RuntimeFact::Checkpointed);
         self.forget(&replica, token);
         // Remove the entry before reporting, so that a repeated stop order gets its own answer.
         self.stops.lock().unwrap_or_else(PoisonError::into_inner).remove(&(replica.clone(), token));
-        self.tell_ledger(&replica, token, fact).await;
+        self.report_to_ledger(&replica, token, fact).await;
     }
 
     /// Registers a stop. Returns `false` if one is already in progress.
-    fn begins_to_stop(&self, replica: &ReplicaId, token: Token) -> bool {
+    fn register_stop(&self, replica: &ReplicaId, token: Token) -> bool {
         self.stops.lock().unwrap_or_else(PoisonError::into_inner).insert((replica.clone(), token))
     }
 
@@ -270,26 +285,26 @@ impl Workloads {
 
     /// Returns the checkpoint that a stopped copy left for its successor. An invalid reference is reported as
     /// an event and ignored.
-    async fn left(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
-        self.runtime.left(replica, token).await.unwrap_or_else(|message| {
-            self.tell_of(replica, EventType::Warning, "CheckpointRefused", message);
+    async fn checkpoint(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
+        self.runtime.checkpoint(replica, token).await.unwrap_or_else(|message| {
+            self.record_event(replica, EventType::Warning, "CheckpointRefused", message);
             None
         })
     }
 
     /// Returns the node's capacity as reported by the runtime, or `None` if the runtime does not report it.
-    pub(super) fn room_now(&self) -> Option<Room> {
+    pub(super) fn reported_capacity(&self) -> Option<NodeCapacity> {
         self.room.get().map(|room| room.borrow().clone())
     }
 
     /// Forwards each change in the node's capacity, foreign usage and taints to the ledger.
-    pub(super) fn follow_room(self: &Arc<Self>, mut room: watch::Receiver<Room>) {
+    pub(super) fn forward_capacity(self: &Arc<Self>, mut room: watch::Receiver<NodeCapacity>) {
         // Set once: there is one runtime.
         let _ = self.room.set(room.clone());
         let shared = Arc::clone(self);
         tokio::spawn(async move {
             while room.changed().await.is_ok() {
-                let inputs = told_of(room.borrow_and_update().clone());
+                let inputs = capacity_inputs(room.borrow_and_update().clone());
                 if let Some(ledger) = shared.ledger.get()
                     && let Some(running) = ledger.running().await
                 {
@@ -304,7 +319,7 @@ impl Workloads {
 }
 
 /// Returns the fact to report to the ledger when all attempts to start a copy were refused.
-fn given_up(refusal: &StartError) -> RuntimeFact {
+fn refused_start_fact(refusal: &StartError) -> RuntimeFact {
     match refusal {
         // Not a failure: the copy starts with the next lease.
         StartError::NoLease { .. } => RuntimeFact::Fenced,
@@ -313,8 +328,8 @@ fn given_up(refusal: &StartError) -> RuntimeFact {
 }
 
 /// Converts a node's capacity and taints to ledger inputs.
-pub(super) fn told_of(room: Room) -> [LedgerInput; 2] {
-    let Room { capacity, foreign, taints } = room;
+pub(super) fn capacity_inputs(room: NodeCapacity) -> [LedgerInput; 2] {
+    let NodeCapacity { capacity, foreign, taints } = room;
     [LedgerInput::Capacity { capacity, foreign }, LedgerInput::Taints(taints)]
 }
 
@@ -344,7 +359,7 @@ impl Actor for WorkloadsActor {
                 tokio::spawn(async move {
                     let mut next = shared.start(workload, 0).await;
                     while let Some((workload, tries)) = next {
-                        tokio::time::sleep(RETRY * tries.clamp(1, PATIENCE_MAX)).await;
+                        tokio::time::sleep(RETRY * tries.clamp(1, BACKOFF_FACTOR_MAX)).await;
                         next = shared.start(workload, tries).await;
                     }
                 });
@@ -353,7 +368,7 @@ impl Actor for WorkloadsActor {
                 let starts = self.shared.wanted.remove(&replica, token);
                 // Register here and not in the spawned task: only the first order holds the gate of the
                 // starts in progress.
-                if self.shared.begins_to_stop(&replica, token) {
+                if self.shared.register_stop(&replica, token) {
                     tokio::spawn(Arc::clone(&self.shared).stop(replica, token, starts));
                 }
             }
@@ -390,7 +405,10 @@ mod tests {
         let service = ServiceName::new("s").unwrap();
         let replica = || ReplicaId { app: AppUid(1), service: service.clone(), index: 0 };
         let no_lease = StartError::NoLease { replica: replica(), lease_until: BootTime(0) };
-        assert_eq!(given_up(&no_lease), RuntimeFact::Fenced);
-        assert_eq!(given_up(&StartError::TooMany { replica: replica(), count: 1 }), RuntimeFact::Failed);
+        assert_eq!(refused_start_fact(&no_lease), RuntimeFact::Fenced);
+        assert_eq!(
+            refused_start_fact(&StartError::TooMany { replica: replica(), count: 1 }),
+            RuntimeFact::Failed
+        );
     }
 }

@@ -53,7 +53,7 @@ impl Connection {
                 self.input.extend_from_slice(&chunk[..len]);
                 Ok(())
             }
-            Err(error) if retry(&error) => Ok(()),
+            Err(error) if is_retryable(&error) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
@@ -85,7 +85,7 @@ impl Connection {
                 Ok(0) => return Err(ConnectionError::Closed),
                 Ok(len) => written += len,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if retry(&error) => break,
+                Err(error) if is_retryable(&error) => break,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -103,6 +103,6 @@ impl AsFd for Connection {
     }
 }
 
-fn retry(error: &io::Error) -> bool {
+fn is_retryable(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }

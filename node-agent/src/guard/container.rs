@@ -9,24 +9,24 @@ use codeco_protocol::units::{BootTime, Micros};
 use rustix::io::Errno;
 use rustix::process::{self, Pid, PidfdFlags, WaitOptions, pidfd_open, pidfd_send_signal, waitpid};
 
-use super::engine::News;
+use super::engine::ContainerEvent;
 use super::init::{Order, Report, exit_of};
-use super::line::Line;
-use super::spawn::Spawned;
-use super::{left, procfs};
+use super::init_socket::InitSocket;
+use super::spawn::SpawnedInit;
+use super::{checkpoint_files, procfs};
 use crate::runtime::Exit;
 use crate::runtime::supervisor::{Signal, Slot};
 
 /// Initial and maximum interval between checks that an exited container has no processes left.
-const LOOK_PAUSE_MIN: Micros = Micros::from_millis(1);
-const LOOK_PAUSE_MAX: Micros = Micros::from_millis(100);
+const CHECK_INTERVAL_MIN: Micros = Micros::from_millis(1);
+const CHECK_INTERVAL_MAX: Micros = Micros::from_millis(100);
 
 /// A container, supervised through its init process.
 #[derive(Debug)]
 pub(super) struct Container {
     init: Pid,
     process: OwnedFd,
-    line: Line,
+    line: InitSocket,
     needs_lease: bool,
     started: bool,
     exited: bool,
@@ -36,14 +36,14 @@ pub(super) struct Container {
     /// has killed them.
     orphaned: bool,
     /// The checkpoint file that the container writes for the next copy.
-    left: Option<PathBuf>,
+    checkpoint: Option<PathBuf>,
     /// Thread that saves the checkpoint, so that a slow disk delays only the confirmation of this stop.
-    keeping: Option<JoinHandle<()>>,
+    checkpoint_saver: Option<JoinHandle<()>>,
 }
 
 impl Container {
-    pub(super) fn new(spawned: Spawned) -> io::Result<Self> {
-        let Spawned { init, line, left, needs_lease } = spawned;
+    pub(super) fn new(spawned: SpawnedInit) -> io::Result<Self> {
+        let SpawnedInit { init, line, checkpoint: left, needs_lease } = spawned;
         let process = pidfd_open(init, PidfdFlags::empty()).inspect_err(|_| {
             // The init must not run unwatched. It is an unreaped child, so its pid cannot have been reused.
             let _ = process::kill_process(init, process::Signal::KILL);
@@ -59,8 +59,8 @@ impl Container {
             exited,
             draining: None,
             orphaned,
-            left,
-            keeping: None,
+            checkpoint: left,
+            checkpoint_saver: None,
         })
     }
 
@@ -80,7 +80,7 @@ impl Container {
     }
 
     /// Time of the next call of [`is_gone`](Self::is_gone).
-    pub(super) fn look_at(&self) -> Option<BootTime> {
+    pub(super) fn next_check(&self) -> Option<BootTime> {
         self.draining.map(|(at, _)| at)
     }
 
@@ -91,10 +91,10 @@ impl Container {
         }
         // An init that has not reported yet may be blocked on a file and cannot read orders, so kill it
         // directly. Otherwise send SIGCONT, so that a suspended init reads the order.
-        let is_deaf = signal == Signal::Kill && !self.started;
+        let needs_sigkill = signal == Signal::Kill && !self.started;
         let _ = pidfd_send_signal(
             &self.process,
-            if is_deaf { process::Signal::KILL } else { process::Signal::CONT },
+            if needs_sigkill { process::Signal::KILL } else { process::Signal::CONT },
         );
     }
 
@@ -105,32 +105,32 @@ impl Container {
     }
 
     /// Reads the init's reports.
-    pub(super) fn hear(&mut self, slot: &Slot, news: &mut Vec<News>) {
+    pub(super) fn read_reports(&mut self, slot: &Slot, news: &mut Vec<ContainerEvent>) {
         while let Some(report) = self.line.receive() {
-            self.take(slot, report, news);
+            self.handle_report(slot, report, news);
         }
     }
 
-    fn take(&mut self, slot: &Slot, report: Report, news: &mut Vec<News>) {
+    fn handle_report(&mut self, slot: &Slot, report: Report, news: &mut Vec<ContainerEvent>) {
         if !std::mem::replace(&mut self.started, true) {
             let pid = if let Report::Running(pid) | Report::Started(pid) = report { pid } else { None };
-            news.push(News::Started(slot.clone(), pid));
+            news.push(ContainerEvent::Started(slot.clone(), pid));
         }
         match report {
-            Report::Running(_) => news.push(News::Running(slot.clone())),
+            Report::Running(_) => news.push(ContainerEvent::Running(slot.clone())),
             Report::Started(_) => {}
-            Report::Unready(why) => news.push(News::Unready(slot.clone(), why)),
-            Report::NotRunnable(why) => news.push(News::NotRunnable(slot.clone(), why)),
+            Report::Unready(why) => news.push(ContainerEvent::Unready(slot.clone(), why)),
+            Report::NotRunnable(why) => news.push(ContainerEvent::NotRunnable(slot.clone(), why)),
             Report::Exited(exit) => {
                 self.exited = true;
-                self.left.take_if(|_| !exit.success());
-                news.push(News::Exited(slot.clone(), exit));
+                self.checkpoint.take_if(|_| !exit.success());
+                news.push(ContainerEvent::Exited(slot.clone(), exit));
             }
         }
     }
 
     /// Reaps the init if it has exited.
-    pub(super) fn reap(&mut self, now: BootTime, slot: &Slot, news: &mut Vec<News>) {
+    pub(super) fn reap(&mut self, now: BootTime, slot: &Slot, news: &mut Vec<ContainerEvent>) {
         let Some(init) = self.init() else { return };
         let exit = match waitpid(Some(init), WaitOptions::NOHANG) {
             Ok(Some((_, status))) => exit_of(status),
@@ -138,11 +138,11 @@ impl Container {
             Err(_) => Exit::Signal(9),
         };
         if !self.exited {
-            self.take(slot, Report::Exited(exit), news);
+            self.handle_report(slot, Report::Exited(exit), news);
         }
         self.orphaned = !exit.success();
-        self.draining = Some((now, LOOK_PAUSE_MIN));
-        self.keeping = self.left.take().and_then(left::keep_in_background);
+        self.draining = Some((now, CHECK_INTERVAL_MIN));
+        self.checkpoint_saver = self.checkpoint.take().and_then(checkpoint_files::commit_in_background);
     }
 
     /// Returns `true` if no process of the container is left. Children of the guard other than `inits` are
@@ -157,7 +157,7 @@ impl Container {
                 let _ = waitpid(Some(pid), WaitOptions::NOHANG);
             }
         }
-        self.draining = Some((now + pause, Micros(pause.0 * 2).min(LOOK_PAUSE_MAX)));
-        !self.orphaned && self.keeping.as_ref().is_none_or(JoinHandle::is_finished)
+        self.draining = Some((now + pause, Micros(pause.0 * 2).min(CHECK_INTERVAL_MAX)));
+        !self.orphaned && self.checkpoint_saver.as_ref().is_none_or(JoinHandle::is_finished)
     }
 }

@@ -12,7 +12,7 @@ use crate::runtime::{Exit, RuntimeEvent};
 
 /// A change in a container's state, for the supervisor.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum ContainerEvent {
     /// A pending start has created the main process.
     Started(Slot, Option<u32>),
     /// The container's program is running, and its probes pass.
@@ -29,15 +29,15 @@ pub(super) enum News {
 
 /// The progress of [`Engine::spawn`].
 #[derive(Debug)]
-pub(super) enum Start {
+pub(super) enum SpawnProgress {
     Made,
-    /// [`News::Started`] follows.
+    /// [`ContainerEvent::Started`] follows.
     Pending,
 }
 
 /// State recovered from an earlier guard of the same folder.
 #[derive(Debug, Default)]
-pub(super) struct Heritage {
+pub(super) struct RecoveredState {
     /// End of the node's lease.
     pub(super) lease_until: BootTime,
     /// The workloads that were allowed to run.
@@ -48,10 +48,10 @@ pub(super) struct Heritage {
 pub(super) trait Engine: Sized {
     /// Initializes the engine. The caller holds the folder's lock, so this guard owns everything an earlier
     /// guard has left.
-    fn open(options: &GuardOptions) -> Result<(Self, Heritage), OpenError>;
+    fn open(options: &GuardOptions) -> Result<(Self, RecoveredState), OpenError>;
 
     /// Starts a container.
-    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Start, SpawnFailure>;
+    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<SpawnProgress, SpawnFailure>;
 
     /// Signals all processes of a container.
     fn signal(&mut self, slot: &Slot, signal: Signal);
@@ -63,16 +63,16 @@ pub(super) trait Engine: Sized {
     fn extend_lease(&mut self, until: BootTime);
 
     /// Registers the descriptors that the engine waits on.
-    fn add_to<'a>(&'a self, sources: &mut Sources<'a>);
+    fn register_sources<'a>(&'a self, sources: &mut Sources<'a>);
 
     /// Handles a source that has become ready.
-    fn hear(&mut self, source: &Source, now: BootTime) -> Vec<News>;
+    fn on_ready(&mut self, source: &Source, now: BootTime) -> Vec<ContainerEvent>;
 
-    /// Returns the latest time at which [`look`](Self::look) must be called.
+    /// Returns the latest time at which [`tick`](Self::look) must be called.
     fn deadline(&self) -> Option<BootTime>;
 
     /// Performs the work that is due.
-    fn look(&mut self, now: BootTime) -> Vec<News>;
+    fn tick(&mut self, now: BootTime) -> Vec<ContainerEvent>;
 
     /// Returns `true` if the guard must stay alive even though nothing is running.
     fn is_needed(&self) -> bool;

@@ -25,7 +25,7 @@ pub(crate) const ARGUMENT: &str = "--enter";
 pub(super) fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
     enter(args).map_or_else(
         |error| {
-            shim::logged(error.to_string());
+            shim::log_error(error.to_string());
             ExitCode::from(shim::EXIT_NOT_RUN)
         },
         ExitCode::from,
@@ -38,10 +38,10 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
     let container = pidfd_open(pid, PidfdFlags::empty())?;
     let mut command = Command::new(&program);
     command.args(args).stdin(Stdio::null()).process_group(0);
-    imitate(&PathBuf::from(format!("/proc/{}", pid.as_raw_nonzero())), &mut command)?;
+    enter_environment(&PathBuf::from(format!("/proc/{}", pid.as_raw_nonzero())), &mut command)?;
     let mut child =
         command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?;
-    let waited = wait_for_an_end(&child, &container);
+    let waited = wait_for_exit(&child, &container);
     // The child has not been reaped, so its process group id cannot have been reused.
     let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
     let status = child.wait()?;
@@ -54,7 +54,7 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
 }
 
 /// Waits until the command or the container exits, or the agent closes standard input.
-fn wait_for_an_end(child: &Child, container: &impl std::os::fd::AsFd) -> io::Result<()> {
+fn wait_for_exit(child: &Child, container: &impl std::os::fd::AsFd) -> io::Result<()> {
     let (own, stdin) = (pidfd_open(Pid::from_child(child), PidfdFlags::empty())?, io::stdin());
     let mut fds =
         [own.as_fd(), container.as_fd(), stdin.as_fd()].map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
@@ -64,7 +64,7 @@ fn wait_for_an_end(child: &Child, container: &impl std::os::fd::AsFd) -> io::Res
 
 /// Adopts the environment of the process whose /proc folder is `process`. Reads everything before switching
 /// namespaces, because the other mount namespace has a different /proc.
-fn imitate(process: &Path, command: &mut Command) -> io::Result<()> {
+fn enter_environment(process: &Path, command: &mut Command) -> io::Result<()> {
     let environ = fs::read(process.join("environ"))?;
     let variables = environ.split(|byte| *byte == 0).filter_map(|entry| {
         let at = entry.iter().position(|byte| *byte == b'=')?;

@@ -25,9 +25,9 @@ use rustix::process::{
     set_child_subreaper, set_parent_process_death_signal, wait,
 };
 
-use super::line::Line;
-use super::probes::{Probes, Verdict};
-use super::setup::{self, Prepared, Setup};
+use super::init_socket::InitSocket;
+use super::probes::{ProbeVerdict, Probes};
+use super::setup::{self, PreparedContainer, Setup};
 use super::timer::Timer;
 use super::{decode, namespace, procfs, shim};
 use crate::runtime::{Exit, boot_now};
@@ -52,7 +52,7 @@ pub(super) struct Launch {
     pub(super) command: Vec<String>,
     pub(super) environment: Vec<(String, String)>,
     /// Path of the checkpoint file that the program writes for the next copy.
-    pub(super) left: Option<Vec<u8>>,
+    pub(super) checkpoint: Option<Vec<u8>>,
     /// Expiry of the lease, if the container needs one.
     pub(super) lease: Option<BootTime>,
 }
@@ -95,10 +95,10 @@ fn serve() -> io::Result<()> {
     set_child_subreaper(Some(getpid()))?;
     // Resume a suspended init when the guard dies, so that it notices the closed socket.
     set_parent_process_death_signal(Some(Signal::CONT))?;
-    let mut guard = Line::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;
+    let mut guard = InitSocket::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;
     let ((launch, setup), timer, outer_proc) = (read_launch()?, Timer::new()?, File::open("/proc")?);
     if getpid().is_init() {
-        namespace::furnish()?;
+        namespace::set_up()?;
     }
     let mut lease = launch.lease;
     let prepared = setup::prepare(launch, &setup);
@@ -108,7 +108,7 @@ fn serve() -> io::Result<()> {
     }
     let started = match prepared {
         Ok(prepared) => prepared.groups.inside(|| start(&prepared))?.map(|main| (main, prepared)),
-        Err(why) => Err(shim::logged(why)),
+        Err(why) => Err(shim::log_error(why)),
     };
     let (main, prepared) = match started {
         Ok(started) => started,
@@ -120,7 +120,7 @@ fn serve() -> io::Result<()> {
     };
     let process = pidfd_open(main, PidfdFlags::empty())?;
     let probes = Probes::new(boot_now(), prepared.probes, prepared.surroundings)?;
-    let pid = procfs::pid_seen_in(&outer_proc, &process);
+    let pid = procfs::pid_in_namespace(&outer_proc, &process);
     guard.send(&if probes.is_ready() { Report::Running(pid) } else { Report::Started(pid) });
     let mut init = Init { guard, main: Some(main), lease, probes, grace: setup.grace, unhealthy_until: None };
     init.watch(&process, &timer);
@@ -130,7 +130,7 @@ fn serve() -> io::Result<()> {
 
 /// Returns `true` if the program should still start. Slow file operations may have delayed the setup beyond
 /// the lease.
-fn may_start(guard: &mut Line, lease: &mut Option<BootTime>) -> bool {
+fn may_start(guard: &mut InitSocket, lease: &mut Option<BootTime>) -> bool {
     let now = boot_now();
     while let Some(order) = guard.receive() {
         match order {
@@ -149,7 +149,7 @@ fn read_launch() -> io::Result<(Launch, Setup)> {
 }
 
 /// Starts the program. The inner error is the program's fault, the outer error the machine's.
-fn start(prepared: &Prepared) -> io::Result<Result<Pid, String>> {
+fn start(prepared: &PreparedContainer) -> io::Result<Result<Pid, String>> {
     let mut words: Vec<OsString> = Vec::new();
     if !getpid().is_init() {
         // Without a PID namespace, only the shim can make the program die with this process.
@@ -164,7 +164,7 @@ fn start(prepared: &Prepared) -> io::Result<Result<Pid, String>> {
         .surroundings
         .command(program)
         .args(arguments)
-        .envs(prepared.left.iter().map(|file| (ENV_CHECKPOINT_FILE, file)))
+        .envs(prepared.checkpoint.iter().map(|file| (ENV_CHECKPOINT_FILE, file)))
         .stdin(stdin)
         .stdout(io::stderr())
         .spawn();
@@ -173,7 +173,7 @@ fn start(prepared: &Prepared) -> io::Result<Result<Pid, String>> {
         Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::OutOfMemory) => {
             return Err(error);
         }
-        Err(error) => return Ok(Err(shim::logged(shim::not_runnable(program, &error)))),
+        Err(error) => return Ok(Err(shim::log_error(shim::not_runnable(program, &error)))),
     };
     let mut why = String::new();
     if refusal.read_to_string(&mut why)? == 0 {
@@ -184,7 +184,7 @@ fn start(prepared: &Prepared) -> io::Result<Result<Pid, String>> {
 }
 
 struct Init {
-    guard: Line,
+    guard: InitSocket,
     /// Pid and process group of the program. Cleared when it is reaped, because the pid may then be reused.
     main: Option<Pid>,
     lease: Option<BootTime>,
@@ -212,7 +212,7 @@ impl Init {
             self.reap(OWN_THREAD);
             let end = self.lease.map_or(BootTime(u64::MAX), |until| until + LEASE_SLACK);
             if self.main.is_some() && now < end {
-                self.ask_probes(now);
+                self.run_probes(now);
             }
             let end = self.unhealthy_until.map_or(end, |until| until.min(end));
             let Some(guard) = self.guard.fd().filter(|_| self.main.is_some() && now < end) else { return };
@@ -228,12 +228,12 @@ impl Init {
         }
     }
 
-    fn ask_probes(&mut self, now: BootTime) {
-        for verdict in self.probes.look(now) {
+    fn run_probes(&mut self, now: BootTime) {
+        for verdict in self.probes.tick(now) {
             match verdict {
-                Verdict::Ready => self.guard.send(&Report::Running(None)),
-                Verdict::Unready(why) => self.guard.send(&Report::Unready(why)),
-                Verdict::Unhealthy(why, grace) => {
+                ProbeVerdict::Ready => self.guard.send(&Report::Running(None)),
+                ProbeVerdict::Unready(why) => self.guard.send(&Report::Unready(why)),
+                ProbeVerdict::Unhealthy(why, grace) => {
                     self.guard.send(&Report::Unready(format!("{why}; it is ended")));
                     self.unhealthy_until = Some(now + grace.unwrap_or(self.grace));
                     self.signal(Signal::TERM);

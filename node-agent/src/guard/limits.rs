@@ -19,7 +19,7 @@ const PREFIX: &str = "codeco-replica-";
 const PERIOD: u64 = 100_000;
 const QUOTA_MIN: u64 = 1_000;
 /// An empty group older than this was left by a killed init.
-const LEFT_AFTER: Duration = Duration::from_secs(60);
+const STALE_AFTER: Duration = Duration::from_secs(60);
 
 /// A resource limit.
 #[derive(Debug, Clone, Copy)]
@@ -100,7 +100,7 @@ impl Group {
                 other
                     .metadata()
                     .and_then(|data| data.modified())
-                    .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > LEFT_AFTER))
+                    .is_ok_and(|at| at.elapsed().is_ok_and(|age| age > STALE_AFTER))
             };
             if other.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) && is_old() {
                 // The kernel refuses to remove a group that has processes.

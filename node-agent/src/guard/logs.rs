@@ -99,16 +99,16 @@ impl Log {
     fn copy(mut self, mut from: PipeReader) {
         let mut chunk = vec![0; CHUNK_LEN];
         // Create the file at once, so that a container without output has an empty log.
-        let mut told = self.append(&[]).is_err();
+        let mut error_reported = self.append(&[]).is_err();
         loop {
             match from.read(&mut chunk) {
                 Ok(0) => return,
                 Ok(len) => {
                     // Drop output that cannot be written: a full disk must not stop the workload.
                     if let Err(error) = self.append(&chunk[..len])
-                        && !std::mem::replace(&mut told, true)
+                        && !std::mem::replace(&mut error_reported, true)
                     {
-                        say!("{} cannot be written: {error}", self.current.display());
+                        guard_log!("{} cannot be written: {error}", self.current.display());
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -153,7 +153,7 @@ fn prune(folder: &Path, running: &BTreeSet<String>) {
     let surplus = found.len().saturating_sub(FOLDER_COUNT_MAX);
     for (_, path) in found.into_iter().take(surplus) {
         if let Err(error) = fs::remove_dir_all(&path) {
-            say!("the old log {} cannot be removed: {error}", path.display());
+            guard_log!("the old log {} cannot be removed: {error}", path.display());
         }
     }
 }

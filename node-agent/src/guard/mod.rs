@@ -31,13 +31,14 @@
 //! dropped the mark survives.
 
 /// Writes a line to the guard's log. Unlike `eprintln!`, it does not panic if the log cannot be written.
-macro_rules! say {
+macro_rules! guard_log {
     ($($part:tt)*) => {{
         use std::io::Write as _;
         let _ = writeln!(std::io::stderr(), "codeco guard: {}", format_args!($($part)*));
     }};
 }
 
+pub(crate) mod checkpoint_files;
 mod codec;
 mod connection;
 mod container;
@@ -46,9 +47,8 @@ pub(crate) mod enter;
 #[doc(hidden)]
 pub mod hostile;
 mod init;
-pub(crate) mod left;
+mod init_socket;
 pub(crate) mod limits;
-mod line;
 mod lock;
 pub(crate) mod logs;
 pub(crate) mod messages;
@@ -100,7 +100,7 @@ fn serve<E: engine::Engine>(options: GuardOptions) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            say!("{error}");
+            guard_log!("{error}");
             if error.is_locked() { ExitCode::from(EXIT_LOCKED) } else { ExitCode::FAILURE }
         }
     }

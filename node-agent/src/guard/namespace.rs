@@ -21,7 +21,7 @@ pub(super) fn spawn(command: &mut Command) -> io::Result<Child> {
 }
 
 /// Sets up the namespace. Called by its first process.
-pub(super) fn furnish() -> io::Result<()> {
+pub(super) fn set_up() -> io::Result<()> {
     // Containers share /tmp and /run, where programs name files after their pid. Continue the numbering from
     // this process's outer pid; otherwise every program would have pid 2. On a kernel without this file, only
     // that precaution is lost.
@@ -32,7 +32,7 @@ pub(super) fn furnish() -> io::Result<()> {
 
 /// Makes this process's future mounts invisible to the host, while host mounts still propagate here. The
 /// process must be single-threaded.
-pub(super) fn own_mounts() -> io::Result<()> {
+pub(super) fn isolate_mounts() -> io::Result<()> {
     unshare(UnshareFlags::NEWNS)?;
     Ok(mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?)
 }

@@ -66,7 +66,8 @@ impl GuardOptions {
         args
     }
 
-    /// Reads `--state DIR --node NAME [--idle-millis N] [--standby]`, then `--cri SOCKET` or `--shim PROGRAM [--shim ARG]…`.
+    /// Reads `--state DIR --node NAME [--idle-millis N] [--standby]`, then `--cri SOCKET` or
+    /// `--shim PROGRAM [--shim ARG]…`.
     ///
     /// # Errors
     /// [`OptionsError`] names the option.

@@ -13,7 +13,7 @@ use rustix::process::{Pid, set_child_subreaper};
 use uuid::Uuid;
 
 use super::container::Container;
-use super::engine::{Engine, Heritage, News, Start};
+use super::engine::{ContainerEvent, Engine, RecoveredState, SpawnProgress};
 use super::options::GuardOptions;
 use super::scratch::Scratch;
 use super::server::OpenError;
@@ -31,7 +31,7 @@ pub(super) struct Processes {
     options: GuardOptions,
     /// The state folder, kept open so that it can be found after a move.
     folder: File,
-    setting: spawn::Setting,
+    setting: spawn::SpawnSettings,
     containers: BTreeMap<Slot, Container>,
     /// Output pipe of each container. It is kept across restarts, so that one log thread serves all of them.
     outputs: BTreeMap<Slot, PipeWriter>,
@@ -40,7 +40,7 @@ pub(super) struct Processes {
 
 impl Engine for Processes {
     /// Returns once no process of an earlier guard is left.
-    fn open(options: &GuardOptions) -> Result<(Self, Heritage), OpenError> {
+    fn open(options: &GuardOptions) -> Result<(Self, RecoveredState), OpenError> {
         let mark = lock::mark(&options.state_folder)?;
         set_child_subreaper(Some(rustix::process::getpid()))
             .map_err(|error| OpenError::System { what: "adopt orphans", source: error.into() })?;
@@ -50,7 +50,7 @@ impl Engine for Processes {
         let engine = Self {
             options: options.clone(),
             folder,
-            setting: spawn::Setting {
+            setting: spawn::SpawnSettings {
                 mark,
                 lease: BootTime::default(),
                 namespaces: namespace::probe().is_ok(),
@@ -59,15 +59,15 @@ impl Engine for Processes {
             outputs: BTreeMap::new(),
             scratch: Scratch::open(&options.state_folder),
         };
-        Ok((engine, Heritage::default()))
+        Ok((engine, RecoveredState::default()))
     }
 
-    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Start, SpawnFailure> {
+    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<SpawnProgress, SpawnFailure> {
         let Some(spec) = workload.spec.containers.get(slot.container) else {
             return Err(SpawnFailure::Permanent("its specification is gone".into()));
         };
         spawn::check(spec)?;
-        self.find_folder();
+        self.refresh_folder_path();
         let transient = |what: &'static str| {
             let name = &spec.name;
             move |error: io::Error| SpawnFailure::Transient(format!("container {name:?}: {what}: {error}"))
@@ -90,7 +90,7 @@ impl Engine for Processes {
             spawn::spawn(&self.options, self.setting, workload, spec, output, again, scratch.as_deref())?;
         let container = Container::new(spawned).map_err(transient("its process cannot be watched"))?;
         self.containers.insert(slot.clone(), container);
-        Ok(Start::Pending)
+        Ok(SpawnProgress::Pending)
     }
 
     fn signal(&mut self, slot: &Slot, signal: Signal) {
@@ -111,7 +111,7 @@ impl Engine for Processes {
         self.containers.values_mut().for_each(|container| container.extend_lease(until));
     }
 
-    fn add_to<'a>(&'a self, sources: &mut Sources<'a>) {
+    fn register_sources<'a>(&'a self, sources: &mut Sources<'a>) {
         for (slot, container) in &self.containers {
             if let Some(fd) = container.report_fd() {
                 sources.add(Source::Report(slot.clone()), fd, false);
@@ -122,13 +122,13 @@ impl Engine for Processes {
         }
     }
 
-    fn hear(&mut self, source: &Source, now: BootTime) -> Vec<News> {
+    fn on_ready(&mut self, source: &Source, now: BootTime) -> Vec<ContainerEvent> {
         let mut news = Vec::new();
         if let Source::Report(slot) | Source::End(slot) = source
             && let Some(container) = self.containers.get_mut(slot)
         {
             // Read an init's reports before handling its exit.
-            container.hear(slot, &mut news);
+            container.read_reports(slot, &mut news);
             if matches!(source, Source::End(_)) {
                 container.reap(now, slot, &mut news);
             }
@@ -137,13 +137,13 @@ impl Engine for Processes {
     }
 
     fn deadline(&self) -> Option<BootTime> {
-        self.containers.values().filter_map(Container::look_at).min()
+        self.containers.values().filter_map(Container::next_check).min()
     }
 
-    fn look(&mut self, now: BootTime) -> Vec<News> {
+    fn tick(&mut self, now: BootTime) -> Vec<ContainerEvent> {
         let inits: Vec<Pid> = self.containers.values().filter_map(Container::init).collect();
         let gone = self.containers.extract_if(.., |_, container| container.is_gone(now, &inits));
-        gone.map(|(slot, _)| News::Gone(slot)).collect()
+        gone.map(|(slot, _)| ContainerEvent::Gone(slot)).collect()
     }
 
     fn is_needed(&self) -> bool {
@@ -158,7 +158,7 @@ impl Engine for Processes {
 impl Processes {
     /// Updates the path of the state folder after a move. The next agent expects logs and checkpoints at the
     /// new location.
-    fn find_folder(&mut self) {
+    fn refresh_folder_path(&mut self) {
         let found = fs::read_link(format!("/proc/self/fd/{}", self.folder.as_raw_fd()));
         if let Some(folder) = found.ok().filter(|folder| folder.is_dir()) {
             self.options.state_folder = folder;
@@ -170,12 +170,12 @@ impl Processes {
 /// descendants and then exit.
 fn sweep(mark: Uuid) -> Result<(), OpenError> {
     let begun = Instant::now();
-    let mut clean_looks = 0;
+    let mut clean_scans = 0;
     loop {
         let count =
             procfs::kill_marked(&[spawn::guard_mark(mark)]) + procfs::marked(&[spawn::init_mark(mark)]).len();
-        clean_looks = if count == 0 { clean_looks + 1 } else { 0 };
-        if clean_looks == procfs::CLEAN_LOOKS {
+        clean_scans = if count == 0 { clean_scans + 1 } else { 0 };
+        if clean_scans == procfs::CLEAN_SCANS {
             return Ok(());
         }
         if begun.elapsed() > SWEEP_TIME_MAX {

@@ -20,7 +20,7 @@ pub(super) fn marked(marks: &[String]) -> Vec<Pid> {
 
 /// Number of consecutive empty scans, with pauses in between, needed to conclude that no process is left. A
 /// scan is not atomic, and a process briefly has no environment during `exec`.
-pub(super) const CLEAN_LOOKS: u32 = 2;
+pub(super) const CLEAN_SCANS: u32 = 2;
 
 /// Sends SIGKILL to every process that carries `marks`; returns how many there were.
 pub(super) fn kill_marked(marks: &[String]) -> usize {
@@ -32,7 +32,7 @@ pub(super) fn kill_marked(marks: &[String]) -> usize {
             && let Err(error) = pidfd_send_signal(&process, Signal::KILL)
             && error != rustix::io::Errno::SRCH
         {
-            say!("process {pid} is ours and cannot be killed: {error}");
+            guard_log!("process {pid} is ours and cannot be killed: {error}");
         }
     }
     found.len()
@@ -66,7 +66,7 @@ pub(super) fn kill_descendants(spared: &[Pid]) -> Vec<Pid> {
 
 /// Returns the pid of a process in the namespace for which `proc` was mounted (`pidfd_show_fdinfo` in Linux's
 /// fs/pidfs.c).
-pub(super) fn pid_seen_in(proc: &fs::File, process: &OwnedFd) -> Option<u32> {
+pub(super) fn pid_in_namespace(proc: &fs::File, process: &OwnedFd) -> Option<u32> {
     let path = format!("self/fdinfo/{}", process.as_raw_fd());
     let file = fs::File::from(openat(proc, path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?);
     std::io::read_to_string(file)

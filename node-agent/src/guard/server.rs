@@ -12,7 +12,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use rustix::process::setsid;
 
 use self::agent::Agents;
-use super::engine::{Engine, Heritage, News, Start};
+use super::engine::{ContainerEvent, Engine, RecoveredState, SpawnProgress};
 use super::lock::{self, LockError};
 use super::messages::Answer;
 use super::options::GuardOptions;
@@ -65,7 +65,7 @@ impl<E: Engine> Server<E> {
         // This fails if the process already leads a session, which is just as good.
         let _ = setsid();
         let lock = lock::lock(&options.state_folder, options.standby)?;
-        let (engine, Heritage { lease_until, workloads }) = E::open(&options)?;
+        let (engine, RecoveredState { lease_until, workloads }) = E::open(&options)?;
         let listener = socket::listen(&options.state_folder).map_err(failed("listen on its socket"))?;
         let mut server = Self {
             timer: Timer::new().map_err(failed("make a timer"))?,
@@ -80,7 +80,7 @@ impl<E: Engine> Server<E> {
         };
         server.supervisor.handle_lease(lease_until);
         for workload in workloads {
-            server.feed(|supervisor, now, out| supervisor.handle_heir(now, workload, out));
+            server.feed(|supervisor, now, out| supervisor.handle_recovered(now, workload, out));
         }
         Ok(server)
     }
@@ -91,13 +91,13 @@ impl<E: Engine> Server<E> {
             // Handle deadlines first in every round: nothing may delay lease enforcement.
             self.feed(Supervisor::handle_time);
             let now = boot_now();
-            let news = self.engine.look(now);
-            self.spread(news);
+            let news = self.engine.tick(now);
+            self.dispatch(news);
             if self.is_done(now) {
                 break;
             }
             if let Err(error) = self.timer.set(self.deadline(now)) {
-                say!("the alarm cannot be set: {error}");
+                guard_log!("the alarm cannot be set: {error}");
             }
             let ready = self.wait(now);
             // After a pause, inits may have killed containers whose lease expired. Handle the time first, so
@@ -108,7 +108,7 @@ impl<E: Engine> Server<E> {
             }
         }
         if let Err(error) = socket::remove(&self.options.state_folder) {
-            say!("its socket cannot be removed: {error}");
+            guard_log!("its socket cannot be removed: {error}");
         }
     }
 
@@ -119,7 +119,7 @@ impl<E: Engine> Server<E> {
             sources.add(Source::Listener, self.listener.as_fd(), false);
         }
         self.agents.add_to(&mut sources);
-        self.engine.add_to(&mut sources);
+        self.engine.register_sources(&mut sources);
         sources.wait()
     }
 
@@ -136,39 +136,43 @@ impl<E: Engine> Server<E> {
                 Ok((stream, _)) => self.agents.welcome(stream),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => {
-                    say!("a connection cannot be accepted: {error}");
+                    guard_log!("a connection cannot be accepted: {error}");
                     self.accept_at = boot_now() + ACCEPT_PAUSE;
                 }
             },
-            Source::Newcomer => self.agents.hear_newcomer(),
-            Source::Agent => self.hear_agent(),
+            Source::Newcomer => self.agents.on_newcomer_ready(),
+            Source::Agent => self.on_agent_ready(),
             Source::Report(_) | Source::End(_) | Source::Pods => {
-                let news = self.engine.hear(source, boot_now());
-                self.spread(news);
+                let news = self.engine.on_ready(source, boot_now());
+                self.dispatch(news);
             }
         }
     }
 
     /// Passes container events to the supervisor.
-    fn spread(&mut self, news: Vec<News>) {
+    fn dispatch(&mut self, news: Vec<ContainerEvent>) {
         for news in news {
             match news {
-                News::Started(slot, pid) => {
+                ContainerEvent::Started(slot, pid) => {
                     self.feed(|supervisor, now, out| supervisor.handle_spawned(now, &slot, pid, out));
                 }
-                News::Running(slot) => self.feed(|supervisor, _, out| supervisor.handle_running(&slot, out)),
-                News::Unready(slot, why) => {
+                ContainerEvent::Running(slot) => {
+                    self.feed(|supervisor, _, out| supervisor.handle_running(&slot, out))
+                }
+                ContainerEvent::Unready(slot, why) => {
                     let message = format!("container {:?}: {why}", self.container_name(&slot));
                     self.feed(|supervisor, _, out| supervisor.handle_unready(&slot, message, out));
                 }
-                News::NotRunnable(slot, why) => {
+                ContainerEvent::NotRunnable(slot, why) => {
                     let message = format!("container {:?}: {why}", self.container_name(&slot));
                     self.feed(|supervisor, _, out| supervisor.handle_not_runnable(&slot, message, out));
                 }
-                News::Exited(slot, exit) => {
+                ContainerEvent::Exited(slot, exit) => {
                     self.feed(|supervisor, _, out| supervisor.handle_exited(&slot, exit, out));
                 }
-                News::Gone(slot) => self.feed(|supervisor, now, out| supervisor.handle_gone(now, &slot, out)),
+                ContainerEvent::Gone(slot) => {
+                    self.feed(|supervisor, now, out| supervisor.handle_gone(now, &slot, out))
+                }
             }
         }
     }
@@ -184,7 +188,7 @@ impl<E: Engine> Server<E> {
                 Action::Signal(slot, signal) => self.engine.signal(&slot, signal),
                 Action::Event(event) => {
                     self.engine.observe(&event);
-                    self.agents.tell_event(event);
+                    self.agents.send_event(event);
                 }
                 Action::StopProven(waiter) => self.agents.answer_waiter(waiter, Answer::Stopped(Ok(()))),
             }
@@ -198,11 +202,11 @@ impl<E: Engine> Server<E> {
             None => Err(SpawnFailure::Permanent("its specification is gone".into())),
         };
         match made {
-            Ok(Start::Made) => self.supervisor.handle_spawned(boot_now(), slot, None, &mut out),
-            Ok(Start::Pending) => {}
+            Ok(SpawnProgress::Made) => self.supervisor.handle_spawned(boot_now(), slot, None, &mut out),
+            Ok(SpawnProgress::Pending) => {}
             Err(failure) => {
                 let (SpawnFailure::Permanent(message) | SpawnFailure::Transient(message)) = &failure;
-                say!("{}: {message}", slot.replica);
+                guard_log!("{}: {message}", slot.replica);
                 self.supervisor.handle_spawn_failed(boot_now(), slot, failure, &mut out);
             }
         }

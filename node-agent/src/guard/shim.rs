@@ -15,7 +15,7 @@ use std::process::{Command, ExitCode, Stdio};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
-use super::{enter, init, left};
+use super::{checkpoint_files, enter, init};
 
 /// Maximum length of the shim's error report.
 const REPORT_LEN_MAX: usize = 1_024;
@@ -35,12 +35,12 @@ pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     // Older guards start the shim without an init, and expect it to prepare the checkpoint file.
     if let Some(file) = std::env::var_os(ENV_CHECKPOINT_FILE) {
         // Not fatal: the workload notices the problem when it writes.
-        let _ = left::make_room(Path::new(&file));
+        let _ = checkpoint_files::prepare(Path::new(&file));
     }
     let report = std::io::stdin().as_fd().try_clone_to_owned().map(File::from);
     let message = match become_program(args) {
         Ok(never) => match never {},
-        Err(message) => logged(message),
+        Err(message) => log_error(message),
     };
     if let Ok(mut report) = report {
         // A write error means that the parent is gone. This process exits either way.
@@ -68,7 +68,7 @@ fn become_program(args: impl IntoIterator<Item = OsString>) -> Result<std::conve
 }
 
 /// Writes an error to the container's log, and returns it truncated for a report.
-pub(super) fn logged(mut message: String) -> String {
+pub(super) fn log_error(mut message: String) -> String {
     let _ = writeln!(std::io::stderr(), "codeco: {message}");
     message.truncate(message.floor_char_boundary(REPORT_LEN_MAX));
     message

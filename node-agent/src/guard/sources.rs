@@ -43,7 +43,7 @@ impl<'a> Sources<'a> {
         if let Err(error) = poll(&mut self.fds, None)
             && error != rustix::io::Errno::INTR
         {
-            say!("waiting failed: {error}");
+            guard_log!("waiting failed: {error}");
             // The machine is low on memory. Pause briefly; the caller then checks its deadlines again.
             std::thread::sleep(std::time::Duration::from_millis(10));
             return Vec::new();

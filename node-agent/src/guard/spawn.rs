@@ -19,10 +19,10 @@ use rustix::process::Pid;
 use uuid::Uuid;
 
 use super::init::{self, Launch};
-use super::line::Line;
+use super::init_socket::InitSocket;
 use super::options::GuardOptions;
 use super::setup::Setup;
-use super::{encode, left, namespace};
+use super::{checkpoint_files, encode, namespace};
 use crate::runtime::supervisor::SpawnFailure;
 
 /// Maximum length of an error message about a manifest.
@@ -36,7 +36,7 @@ pub(crate) const ENV_REPLICA: &str = "CODECO_REPLICA";
 pub(super) const ENV_NODE: &str = "CODECO_NODE";
 /// Variables that the guard always sets, overriding the manifest. These are in addition to the names that
 /// manifests may not use.
-pub(super) const GUARDS_OWN: [&str; 4] = ["CODECO_GUARD", ENV_REPLICA, "CODECO_CONTAINER", ENV_NODE];
+pub(super) const GUARD_VARIABLES: [&str; 4] = ["CODECO_GUARD", ENV_REPLICA, "CODECO_CONTAINER", ENV_NODE];
 
 /// Returns the value of `CODECO_REPLICA` for a replica: `<app uid>/<service>-<index>`.
 #[must_use]
@@ -56,7 +56,7 @@ pub(super) fn init_mark(mark: Uuid) -> String {
 
 /// The guard-wide settings that apply to every container start.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Setting {
+pub(super) struct SpawnSettings {
     pub(super) mark: Uuid,
     /// End of the node's lease.
     pub(super) lease: BootTime,
@@ -66,43 +66,44 @@ pub(super) struct Setting {
 
 /// An init that is about to start the container's program.
 #[derive(Debug)]
-pub(super) struct Spawned {
+pub(super) struct SpawnedInit {
     pub(super) init: Pid,
-    pub(super) line: Line,
+    pub(super) line: InitSocket,
     pub(super) needs_lease: bool,
     /// Path of the checkpoint file that the container writes for the next copy.
-    pub(super) left: Option<PathBuf>,
+    pub(super) checkpoint: Option<PathBuf>,
 }
 
 /// Starts the init of a container. `again` is true for a restart.
 pub(super) fn spawn(
     options: &GuardOptions,
-    setting: Setting,
+    setting: SpawnSettings,
     workload: &Workload,
     container: &ContainerSpec,
     output: &PipeWriter,
     again: bool,
     scratch: Option<&Path>,
-) -> Result<Spawned, SpawnFailure> {
+) -> Result<SpawnedInit, SpawnFailure> {
     let transient = |what: &'static str| {
         move |error: io::Error| {
             SpawnFailure::Transient(format!("container {:?}: {what}: {error}", container.name))
         }
     };
     let (ours, theirs) = UnixStream::pair().map_err(transient("no socket"))?;
-    let line = Line::new(ours).map_err(transient("no socket"))?;
+    let line = InitSocket::new(ours).map_err(transient("no socket"))?;
     let Some((shim, shim_args)) = options.shim_command.split_first() else {
         return Err(SpawnFailure::Permanent("the guard was started without a shim".into()));
     };
     let needs_lease = workload.spec.partition == PartitionPolicy::Fence;
     // Only replicas that run at most once have checkpoints: with two concurrent copies, neither checkpoint is
     // the latest.
-    let left = needs_lease
-        .then(|| left::file(&options.state_folder, &workload.replica, workload.token, &container.name));
+    let left = needs_lease.then(|| {
+        checkpoint_files::file(&options.state_folder, &workload.replica, workload.token, &container.name)
+    });
     let launch = Launch {
         command: container.command.iter().chain(&container.args).cloned().collect(),
         environment: environment(options, setting.mark, workload, container, again),
-        left: left.as_deref().map(bytes_of),
+        checkpoint: left.as_deref().map(bytes_of),
         lease: needs_lease.then_some(setting.lease),
     };
     let setup = Setup {
@@ -135,7 +136,7 @@ pub(super) fn spawn(
     let own_namespace = setting.namespaces && !shares_pids(&workload.spec.pod_spec_json);
     let child = if own_namespace { namespace::spawn(&mut command) } else { command.spawn() };
     let init = Pid::from_child(&child.map_err(transient("its process cannot be made"))?);
-    Ok(Spawned { init, line, needs_lease, left })
+    Ok(SpawnedInit { init, line, needs_lease, checkpoint: left })
 }
 
 fn bytes_of(path: &Path) -> Vec<u8> {
@@ -175,11 +176,11 @@ pub(super) fn check(container: &ContainerSpec) -> Result<(), SpawnFailure> {
     } else {
         return Ok(());
     };
-    Err(SpawnFailure::Permanent(cut(problem)))
+    Err(SpawnFailure::Permanent(truncate_message(problem)))
 }
 
 /// Truncates a message, which may quote arbitrary manifest content.
-fn cut(mut message: String) -> String {
+fn truncate_message(mut message: String) -> String {
     message.truncate(message.floor_char_boundary(MESSAGE_LEN_MAX));
     message
 }

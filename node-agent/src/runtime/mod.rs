@@ -23,7 +23,7 @@ use codeco_protocol::workload::Workload;
 
 pub use error::{LogsError, StartError, StopError, Unavailable};
 pub(crate) use kubernetes::run_of;
-pub use kubernetes::{GuardPlan, KubernetesError, KubernetesRuntime, Names, Room};
+pub use kubernetes::{DesiredServices, GuardPlan, KubernetesError, KubernetesRuntime, NodeCapacity};
 pub use process::{ConnectError, ProcessOptions, ProcessRuntime};
 pub use simulated::{SimulatedOptions, SimulatedRuntime};
 pub use types::{Exit, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
@@ -63,7 +63,7 @@ pub trait Runtime: Send + Sync {
     ///
     /// # Errors
     /// Describes the invalid checkpoint and names its container. Retrying does not help.
-    async fn left(&self, _replica: &ReplicaId, _token: Token) -> Result<Option<Reference>, String> {
+    async fn checkpoint(&self, _replica: &ReplicaId, _token: Token) -> Result<Option<Reference>, String> {
         Ok(None)
     }
 
@@ -96,7 +96,7 @@ pub trait Runtime: Send + Sync {
     ) -> Result<Vec<u8>, LogsError>;
 
     /// Returns the time for which a copy without probes must run to count as ready.
-    fn moment(&self) -> Micros {
+    fn default_min_ready(&self) -> Micros {
         Micros::ZERO
     }
 
@@ -116,7 +116,7 @@ pub trait Runtime: Send + Sync {
     ///
     /// # Errors
     /// A human-readable reason why this is not possible.
-    fn entry_to(&self, _replica: &RunningReplica) -> Result<Vec<OsString>, String> {
+    fn exec_prefix(&self, _replica: &RunningReplica) -> Result<Vec<OsString>, String> {
         Err("this node's runtime starts no programs".to_owned())
     }
 

@@ -58,7 +58,7 @@ struct Shared {
 struct State {
     supervisor: Supervisor,
     /// Scheduled state changes of containers, by time.
-    fates: BTreeMap<(BootTime, Slot), Fate>,
+    transitions: BTreeMap<(BootTime, Slot), ContainerTransition>,
     waiters: BTreeMap<u64, oneshot::Sender<()>>,
     waiter_count: u64,
     /// Events that found the queue full, oldest first; bounded by the number of replicas.
@@ -66,7 +66,7 @@ struct State {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum ContainerTransition {
     Runs,
     Ends(Exit),
 }
@@ -134,16 +134,16 @@ impl Shared {
         let mut out = Vec::new();
         state.supervisor.handle_time(now, &mut out);
         self.carry_out(&mut state, now, out);
-        while let Some(((at, slot), fate)) = state.fates.pop_first() {
+        while let Some(((at, slot), fate)) = state.transitions.pop_first() {
             if at > now {
-                state.fates.insert((at, slot), fate);
+                state.transitions.insert((at, slot), fate);
                 break;
             }
             let mut out = Vec::new();
             match fate {
-                Fate::Runs => state.supervisor.handle_running(&slot, &mut out),
-                Fate::Ends(exit) => {
-                    state.fates.retain(|(_, other), _| *other != slot);
+                ContainerTransition::Runs => state.supervisor.handle_running(&slot, &mut out),
+                ContainerTransition::Ends(exit) => {
+                    state.transitions.retain(|(_, other), _| *other != slot);
                     state.supervisor.handle_exited(&slot, exit, &mut out);
                     state.supervisor.handle_gone(now, &slot, &mut out);
                 }
@@ -153,7 +153,7 @@ impl Shared {
         self.send_unsent(&mut state);
         // A full queue does not signal when it has room again, so retry shortly.
         let retry = (!state.unsent.is_empty()).then(|| now + Micros::from_millis(50));
-        let fate = state.fates.first_key_value().map(|((at, _), _)| *at);
+        let fate = state.transitions.first_key_value().map(|((at, _), _)| *at);
         [state.supervisor.deadline(), fate, retry].into_iter().flatten().min()
     }
 
@@ -163,7 +163,9 @@ impl Shared {
                 match action {
                     Action::Spawn(slot) => {
                         state.supervisor.handle_spawned(now, &slot, None, &mut out);
-                        state.fates.insert((now + self.options.start_delay.into(), slot), Fate::Runs);
+                        state
+                            .transitions
+                            .insert((now + self.options.start_delay.into(), slot), ContainerTransition::Runs);
                     }
                     Action::Signal(slot, signal) => {
                         let (delay, number) = match signal {
@@ -171,11 +173,13 @@ impl Shared {
                             Signal::Kill => (Micros::ZERO, 9),
                         };
                         // The signal supersedes any scheduled change.
-                        state.fates.retain(|(_, other), _| *other != slot);
-                        state.fates.insert((now + delay, slot), Fate::Ends(Exit::Signal(number)));
+                        state.transitions.retain(|(_, other), _| *other != slot);
+                        state
+                            .transitions
+                            .insert((now + delay, slot), ContainerTransition::Ends(Exit::Signal(number)));
                         self.changed.notify_one();
                     }
-                    Action::Event(event) => self.tell(state, event),
+                    Action::Event(event) => self.emit(state, event),
                     Action::StopProven(waiter) => {
                         if let Some(waiter) = state.waiters.remove(&waiter) {
                             // The caller has given up.
@@ -187,7 +191,7 @@ impl Shared {
         }
     }
 
-    fn tell(&self, state: &mut State, event: RuntimeEvent) {
+    fn emit(&self, state: &mut State, event: RuntimeEvent) {
         self.send_unsent(state);
         let older_waits = state.unsent.contains_key(&event.replica);
         if older_waits || self.events.try_send(event.clone()).is_err() && !self.events.is_closed() {
@@ -235,9 +239,9 @@ impl Runtime for SimulatedRuntime {
             state.waiters.insert(waiter, proven);
             waiter
         };
-        let told =
+        let result =
             self.shared.feed(|supervisor, now, out| supervisor.handle_stop(now, replica, token, waiter, out));
-        if let Err(error) = told {
+        if let Err(error) = result {
             self.shared.state().waiters.remove(&waiter);
             return Err(error);
         }

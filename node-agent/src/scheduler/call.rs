@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Timeout of one request.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -18,10 +18,10 @@ pub(super) enum CallError {
 
 /// Awaits a request to the API server with a timeout.
 pub(super) async fn call<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
-    match tokio::time::timeout(ANSWER_MAX, asked).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(kube::Error::Api(status))) => Err(CallError::Refused(status.code, status.message.clone())),
         Ok(Err(error)) => Err(CallError::Unknown(error.to_string())),
-        Err(_) => Err(CallError::Unknown(format!("no answer within {} s", ANSWER_MAX.as_secs()))),
+        Err(_) => Err(CallError::Unknown(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
     }
 }

@@ -16,40 +16,40 @@ use super::read;
 /// Annotation that informs a volume provisioner of the pod's node.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The provisioner of storage classes whose volumes are created manually.
-const BY_HAND: &str = "kubernetes.io/no-provisioner";
+const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 /// The zone label of volumes.
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The constraints that a pod's volumes put on its node.
 #[derive(Debug, Default)]
-pub(super) struct Reach {
+pub(super) struct VolumeConstraints {
     /// For each volume, the nodes that can reach it.
     pub(super) volumes: Vec<Vec<NodeTerm>>,
     /// Claims that only one pod at a time may use.
     pub(super) sole_claims: Vec<String>,
     /// Claims whose volume waits for the pod's node.
-    pub(super) waiting: Vec<Waiting>,
+    pub(super) waiting: Vec<PendingClaim>,
 }
 
 /// A claim whose volume waits for the pod's node.
 #[derive(Debug, Clone)]
-pub(super) struct Waiting {
+pub(super) struct PendingClaim {
     claim: String,
     /// Suitable existing volumes, smallest first. Empty if the volume is provisioned dynamically.
     candidates: Vec<(String, Vec<NodeTerm>)>,
-    is_made: bool,
+    is_dynamic: bool,
 }
 
-impl Waiting {
+impl PendingClaim {
     /// Returns `true` if the volume must be created manually and not by a provisioner.
-    pub(super) fn is_for_people(&self) -> bool {
-        !self.is_made
+    pub(super) fn is_manual(&self) -> bool {
+        !self.is_dynamic
     }
 }
 
 /// The reason why a pod's volumes are not available yet.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReachError {
+pub(super) enum VolumeError {
     /// The pod must wait. The message matches kube-scheduler's.
     #[error("{0}")]
     Waits(String),
@@ -58,32 +58,32 @@ pub(super) enum ReachError {
 }
 
 /// Computes the constraints that a pod's volumes put on its node.
-pub(super) async fn reach(client: &Client, pod: &Pod) -> Result<Reach, ReachError> {
-    let mut reach = Reach::default();
+pub(super) async fn volume_constraints(client: &Client, pod: &Pod) -> Result<VolumeConstraints, VolumeError> {
+    let mut reach = VolumeConstraints::default();
     let namespace = pod.namespace().unwrap_or_default();
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &namespace);
     for name in read::claims(pod) {
-        let missing = || ReachError::Waits(format!("persistentvolumeclaim \"{name}\" not found"));
+        let missing = || VolumeError::Waits(format!("persistentvolumeclaim \"{name}\" not found"));
         let claim = call(claims.get_opt(&name)).await?.ok_or_else(missing)?;
         let spec = claim.spec.clone().unwrap_or_default();
         if spec.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod") {
             reach.sole_claims.push(name.clone());
         }
         if let Some(volume) = spec.volume_name.as_ref().filter(|name| !name.is_empty()) {
-            let gone = || ReachError::Waits(format!("persistentvolume \"{volume}\" not found"));
+            let gone = || VolumeError::Waits(format!("persistentvolume \"{volume}\" not found"));
             let volume = call(Api::<PersistentVolume>::all(client.clone()).get_opt(volume)).await?;
-            reach.volumes.extend(places(&volume.ok_or_else(gone)?));
+            reach.volumes.extend(node_terms_of(&volume.ok_or_else(gone)?));
             continue;
         }
-        let unbound = || ReachError::Waits("pod has unbound immediate PersistentVolumeClaims".to_owned());
+        let unbound = || VolumeError::Waits("pod has unbound immediate PersistentVolumeClaims".to_owned());
         let class = spec.storage_class_name.clone().filter(|class| !class.is_empty()).ok_or_else(unbound)?;
         let known =
             call(Api::<StorageClass>::all(client.clone()).get_opt(&class)).await?.ok_or_else(unbound)?;
         if known.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer") {
             return Err(unbound());
         }
-        let is_made = known.provisioner != BY_HAND;
-        let candidates = if is_made { Vec::new() } else { free(client, &claim, &class).await? };
+        let is_made = known.provisioner != NO_PROVISIONER;
+        let candidates = if is_made { Vec::new() } else { available_volumes(client, &claim, &class).await? };
         if is_made {
             let allowed = known.allowed_topologies.unwrap_or_default();
             let terms = allowed.iter().map(|term| NodeTerm {
@@ -97,13 +97,13 @@ pub(super) async fn reach(client: &Client, pod: &Pod) -> Result<Reach, ReachErro
         } else {
             reach.volumes.push(candidates.iter().flat_map(|(_, terms)| terms.clone()).collect());
         }
-        reach.waiting.push(Waiting { claim: name, candidates, is_made });
+        reach.waiting.push(PendingClaim { claim: name, candidates, is_dynamic: is_made });
     }
     Ok(reach)
 }
 
 /// Returns the nodes that can reach a volume, or `None` if all can.
-fn places(volume: &PersistentVolume) -> Option<Vec<NodeTerm>> {
+fn node_terms_of(volume: &PersistentVolume) -> Option<Vec<NodeTerm>> {
     let affinity = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref());
     if let Some(required) = affinity.and_then(|affinity| affinity.required.as_ref()) {
         return Some(required.node_selector_terms.iter().map(read::node_term).collect());
@@ -115,7 +115,7 @@ fn places(volume: &PersistentVolume) -> Option<Vec<NodeTerm>> {
 }
 
 /// Lists the available manually created volumes that satisfy a claim, smallest first.
-async fn free(
+async fn available_volumes(
     client: &Client,
     claim: &PersistentVolumeClaim,
     class: &str,
@@ -137,7 +137,7 @@ async fn free(
         let fits = own.storage_class_name.as_deref() == Some(class)
             && has >= wanted
             && modes.iter().all(|mode| offered.contains(mode));
-        let terms = places(&volume).unwrap_or_else(anywhere);
+        let terms = node_terms_of(&volume).unwrap_or_else(anywhere);
         (is_free && fits).then(|| (has, volume.name_any(), terms))
     });
     let mut fitting: Vec<_> = fitting.collect();
@@ -152,10 +152,10 @@ fn anywhere() -> Vec<NodeTerm> {
 
 /// Provisions or binds the volumes that were waiting for the node. Returns `true` once all are bound, so that
 /// the pod can be bound.
-pub(super) async fn settle(
+pub(super) async fn bind_volumes(
     client: &Client,
     namespace: &str,
-    waiting: &[Waiting],
+    waiting: &[PendingClaim],
     node: &codeco_placement::pods::NodeSpec,
 ) -> Result<bool, CallError> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
@@ -167,35 +167,35 @@ pub(super) async fn settle(
             // reach.
             let name = claim.spec.and_then(|spec| spec.volume_name).unwrap_or_default();
             let volume = call(Api::<PersistentVolume>::all(client.clone()).get(&name)).await?;
-            if places(&volume).is_some_and(|terms| !terms.iter().any(|term| term.holds(node))) {
+            if node_terms_of(&volume).is_some_and(|terms| !terms.iter().any(|term| term.matches(node))) {
                 let why = format!("persistentvolume \"{name}\" cannot be reached from {}", node.name);
                 return Err(CallError::Refused(409, why));
             }
             continue;
         }
         all_bound = false;
-        if waiting.is_made {
+        if waiting.is_dynamic {
             if claim.annotations().get(SELECTED_NODE) != Some(&node.name) {
                 let patch = json!({ "metadata": { "annotations": { SELECTED_NODE: node.name } } });
                 call(claims.patch(&waiting.claim, &PatchParams::default(), &Patch::Merge(&patch))).await?;
             }
             continue;
         }
-        take(client, namespace, waiting, &claim, node).await?;
+        claim_volume(client, namespace, waiting, &claim, node).await?;
     }
     Ok(all_bound)
 }
 
 /// Binds a claim to the first unclaimed volume that the node can reach.
-async fn take(
+async fn claim_volume(
     client: &Client,
     namespace: &str,
-    waiting: &Waiting,
+    waiting: &PendingClaim,
     claim: &PersistentVolumeClaim,
     node: &codeco_placement::pods::NodeSpec,
 ) -> Result<(), CallError> {
     let volumes = Api::<PersistentVolume>::all(client.clone());
-    let near = waiting.candidates.iter().filter(|(_, terms)| terms.iter().any(|term| term.holds(node)));
+    let near = waiting.candidates.iter().filter(|(_, terms)| terms.iter().any(|term| term.matches(node)));
     for (name, _) in near {
         let Some(volume) = call(volumes.get_opt(name)).await? else { continue };
         match volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()) {

@@ -17,9 +17,9 @@
 
 mod call;
 mod claims;
-mod office;
+mod events;
+mod lead;
 mod read;
-mod tell;
 mod watches;
 
 use std::collections::BTreeMap;
@@ -43,11 +43,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use call::{CallError, call};
-pub use office::Office;
+pub use lead::LeadScheduler;
 
-use claims::{Reach, ReachError, Waiting, reach, settle};
-use tell::Teller;
-use watches::{Heard, Watches};
+use claims::{PendingClaim, VolumeConstraints, VolumeError, bind_volumes, volume_constraints};
+use events::PodEventWriter;
+use watches::{ClusterChange, Watches};
 
 use crate::runtime::run_of;
 
@@ -58,11 +58,11 @@ const BINDINGS_MAX: usize = 32;
 /// Poll interval for volumes that are being provisioned.
 const VOLUME_PAUSE: Duration = Duration::from_millis(500);
 /// Number of volume polls (two minutes) after which the pod is queued again.
-const VOLUME_LOOKS: usize = 240;
+const VOLUME_POLLS: usize = 240;
 /// Retry delay for a pod that could not be bound.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Retry delay for a pod that waits for a manually created volume.
-const VOLUMES_AGAIN: Duration = Duration::from_secs(5);
+const VOLUME_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Interval between updates of the shadow report.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// Time after which a hold expires if its pod has not appeared.
@@ -81,7 +81,7 @@ pub struct SchedulerOptions {
 
 /// Capacity that the lead has reserved for a replica whose pod may not exist yet.
 #[derive(Debug)]
-pub struct Hold {
+pub struct CapacityHold {
     /// The node.
     pub node: String,
     /// The replica.
@@ -92,7 +92,7 @@ pub struct Hold {
     pub resources: Resources,
 }
 
-impl Hold {
+impl CapacityHold {
     /// Returns the placeholder uid for the future pod.
     fn uid(replica: &ReplicaId, token: Token) -> String {
         format!("{replica}/{token:?}")
@@ -103,16 +103,21 @@ impl Hold {
         wants.common[..2].copy_from_slice(&[self.resources.cpu.0, self.resources.memory.0]);
         wants.common[COMMON.len() - 1] = 1;
         wants.others.clone_from(&self.resources.extended);
-        PodSpec { uid: Self::uid(&self.replica, self.token), is_pinned: true, wants, ..PodSpec::default() }
+        PodSpec {
+            uid: Self::uid(&self.replica, self.token),
+            is_pinned: true,
+            requests: wants,
+            ..PodSpec::default()
+        }
     }
 }
 
 /// The result of a background task.
-enum Done {
+enum TaskResult {
     /// The volume constraints of a pod, with the number of the lookup.
-    Reached(u64, Box<Pod>, Result<Reach, ReachError>),
+    VolumesResolved(u64, Box<Pod>, Result<VolumeConstraints, VolumeError>),
     /// The current state of a pod to retry, or `None` if it is gone.
-    Again(Option<Box<Pod>>),
+    Refetched(Option<Box<Pod>>),
     /// The result of a binding.
     Bound(Arc<PodSpec>, String, Result<(), CallError>),
 }
@@ -124,23 +129,23 @@ struct Shell {
     /// Comparison with the placements of other schedulers.
     shadow: Shadow,
     /// True once the initial listing is complete, so that further events are real changes.
-    is_begun: bool,
+    is_synced: bool,
     queue: Queue,
     /// Number of each pod's latest volume lookup in progress. Results of earlier lookups are discarded.
-    looks: BTreeMap<String, u64>,
-    looked: u64,
+    lookups: BTreeMap<String, u64>,
+    lookup_count: u64,
     /// The claims that unscheduled pods are waiting for, by pod uid.
-    volumes: BTreeMap<String, Vec<Waiting>>,
+    volumes: BTreeMap<String, Vec<PendingClaim>>,
     /// The known nodes, used to match volumes to the chosen node.
     nodes: BTreeMap<String, NodeSpec>,
     /// Pods whose binding is in progress.
     binding: BTreeMap<String, Arc<PodSpec>>,
     /// Holds whose pods have not appeared yet, with their expiry.
     holds: BTreeMap<String, BootTime>,
-    tasks: JoinSet<Done>,
-    teller: Teller,
+    tasks: JoinSet<TaskResult>,
+    events: PodEventWriter,
     /// True if a change may have made waiting pods schedulable.
-    stirred: bool,
+    should_retry: bool,
 }
 
 /// Schedules pods until `stopped` resolves, and reports where it would have placed the pods of other
@@ -150,7 +155,7 @@ pub fn run<'a>(
     client: Client,
     options: SchedulerOptions,
     report: watch::Sender<ShadowReport>,
-    holds: &'a mut mpsc::Receiver<Hold>,
+    holds: &'a mut mpsc::Receiver<CapacityHold>,
     stopped: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, ()> {
     Box::pin(run_until(client, options, report, holds, stopped))
@@ -160,103 +165,103 @@ async fn run_until(
     client: Client,
     options: SchedulerOptions,
     report: watch::Sender<ShadowReport>,
-    holds: &mut mpsc::Receiver<Hold>,
+    holds: &mut mpsc::Receiver<CapacityHold>,
     mut stopped: BoxFuture<'_, ()>,
 ) {
     let mut watches = Watches::new(&client);
     let mut shell = Shell {
-        teller: Teller::new(client.clone()),
+        events: PodEventWriter::new(client.clone()),
         client,
         options,
         scheduler: Scheduler::default(),
         shadow: Shadow::default(),
-        is_begun: false,
+        is_synced: false,
         queue: Queue::default(),
-        looks: BTreeMap::new(),
-        looked: 0,
+        lookups: BTreeMap::new(),
+        lookup_count: 0,
         volumes: BTreeMap::new(),
         nodes: BTreeMap::new(),
         binding: BTreeMap::new(),
         holds: BTreeMap::new(),
         tasks: JoinSet::new(),
-        stirred: false,
+        should_retry: false,
     };
     let mut reports = tokio::time::interval(REPORT_PAUSE);
     reports.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let rest = shell
             .queue
-            .wakes()
+            .next_retry()
             .map_or(Duration::from_secs(60), |until| Duration::from_micros(until.since(boot_now()).0));
         tokio::select! {
             () = &mut stopped => return,
-            heard = watches.next() => shell.hear(heard),
+            heard = watches.next() => shell.on_cluster_event(heard),
             Some(done) = shell.tasks.join_next() => match done {
-                Ok(done) => shell.end(done),
+                Ok(done) => shell.on_task_result(done),
                 Err(error) => tracing::error!(%error, "a task of the scheduler failed"),
             },
             Some(hold) = holds.recv() => shell.hold(&hold),
             () = tokio::time::sleep(rest) => {}
             _ = reports.tick() => {
-                shell.release_late();
+                shell.release_expired_holds();
                 let now = shell.shadow.report(&shell.scheduler);
                 report.send_if_modified(|known| *known != now && { *known = now; true });
             }
         }
         // Apply all pending updates before making any decision.
         while let Some(heard) = watches.ready() {
-            shell.hear(heard);
+            shell.on_cluster_event(heard);
         }
         while let Ok(hold) = holds.try_recv() {
             shell.hold(&hold);
         }
-        shell.is_begun |= watches.know_all();
-        if shell.is_begun {
+        shell.is_synced |= watches.is_synced();
+        if shell.is_synced {
             shell.decide();
         }
     }
 }
 
 impl Shell {
-    fn hear(&mut self, heard: Heard) {
-        match heard {
-            Heard::Node(node) => {
+    fn on_cluster_event(&mut self, event: ClusterChange) {
+        match event {
+            ClusterChange::Node(node) => {
                 let node = read::node(&node);
-                self.stirred |= self.nodes.get(&node.name) != Some(&node);
+                self.should_retry |= self.nodes.get(&node.name) != Some(&node);
                 self.nodes.insert(node.name.clone(), node.clone());
                 self.shadow.set_node(node.clone());
                 self.scheduler.set_node(node);
             }
-            Heard::NodeGone(name) => {
+            ClusterChange::NodeGone(name) => {
                 self.nodes.remove(&name);
                 self.shadow.remove_node(&name);
                 self.scheduler.remove_node(&name);
             }
-            Heard::Pod(pod) => self.hear_pod(*pod),
-            Heard::PodGone(uid) => self.forget(&uid),
-            Heard::Namespace(name, labels) => self.scheduler.set_namespace(&name, labels),
-            Heard::Budgets(budgets) => {
+            ClusterChange::Pod(pod) => self.on_pod(*pod),
+            ClusterChange::PodGone(uid) => self.forget(&uid),
+            ClusterChange::Namespace(name, labels) => self.scheduler.set_namespace(&name, labels),
+            ClusterChange::Budgets(budgets) => {
                 self.scheduler.set_budgets(budgets.iter().map(read::budget).collect());
             }
         }
     }
 
-    fn hear_pod(&mut self, pod: Pod) {
+    fn on_pod(&mut self, pod: Pod) {
         let uid = pod.uid().unwrap_or_default();
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         let Some(spec) = pod.spec.as_ref() else { return };
         if matches!(phase, Some("Succeeded" | "Failed")) {
             self.forget(&uid);
         } else if let Some(node) = spec.node_name.as_ref().filter(|node| !node.is_empty()) {
-            self.close(&uid);
+            self.dequeue(&uid);
             let known = Arc::new(read::pod(&pod, Vec::new(), Vec::new()));
             if !self.holds.is_empty()
                 && let Some((replica, token)) = run_of(&pod)
             {
-                self.release(&Hold::uid(&replica, token));
+                self.release(&CapacityHold::uid(&replica, token));
             }
-            let is_new = self.is_begun && !self.asks_for_us(spec.scheduler_name.as_deref());
-            self.shadow.placed(&mut self.scheduler, &known, node, is_new);
+            let is_new = self.is_synced && !self.asks_for_us(spec.scheduler_name.as_deref());
+            self.shadow.on_placed(&mut self.scheduler, &known, node, is_new);
             self.scheduler.set_pod(known, node);
         } else if self.binding.contains_key(&uid) {
             // The binding is in progress. If it fails, the pod is fetched again.
@@ -267,19 +272,19 @@ impl Shell {
         } else if !self.asks_for_us(spec.scheduler_name.as_deref()) {
             if let Some(reasons) = read::refusal(&pod) {
                 let known = read::pod(&pod, Vec::new(), Vec::new());
-                self.shadow.refused(&mut self.scheduler, &known, reasons);
+                self.shadow.on_unschedulable(&mut self.scheduler, &known, reasons);
             }
         } else if self.options.authority < Authority::Place {
             // Leave the pod pending: this scheduler is not authorized to place it.
         } else if read::claims(&pod).is_empty() {
-            self.open(read::pod(&pod, Vec::new(), Vec::new()), Vec::new());
+            self.enqueue(read::pod(&pod, Vec::new(), Vec::new()), Vec::new());
         } else {
-            self.looked += 1;
-            self.looks.insert(uid, self.looked);
-            let (client, look) = (self.client.clone(), self.looked);
+            self.lookup_count += 1;
+            self.lookups.insert(uid, self.lookup_count);
+            let (client, lookup) = (self.client.clone(), self.lookup_count);
             self.tasks.spawn(async move {
-                let reached = reach(&client, &pod).await;
-                Done::Reached(look, Box::new(pod), reached)
+                let reached = volume_constraints(&client, &pod).await;
+                TaskResult::VolumesResolved(lookup, Box::new(pod), reached)
             });
         }
     }
@@ -288,7 +293,7 @@ impl Shell {
         name.is_some_and(|name| self.options.names.iter().any(|own| own == name))
     }
 
-    fn hold(&mut self, hold: &Hold) {
+    fn hold(&mut self, hold: &CapacityHold) {
         let pod = hold.pod();
         self.holds.insert(pod.uid.clone(), boot_now() + HOLD_FOR);
         self.scheduler.set_pod(Arc::new(pod), &hold.node);
@@ -300,41 +305,41 @@ impl Shell {
         }
     }
 
-    fn release_late(&mut self) {
+    fn release_expired_holds(&mut self) {
         let now = boot_now();
         let late: Vec<String> =
             self.holds.extract_if(.., |_, until| *until < now).map(|(uid, _)| uid).collect();
         for uid in late {
             self.scheduler.remove_pod(&uid);
-            self.stirred = true;
+            self.should_retry = true;
         }
     }
 
-    fn open(&mut self, pod: PodSpec, volumes: Vec<Waiting>) {
+    fn enqueue(&mut self, pod: PodSpec, volumes: Vec<PendingClaim>) {
         if !volumes.is_empty() {
             self.volumes.insert(pod.uid.clone(), volumes);
         }
         self.queue.push(Arc::new(pod));
     }
 
-    fn close(&mut self, uid: &str) {
+    fn dequeue(&mut self, uid: &str) {
         self.queue.remove(uid);
-        self.looks.remove(uid);
+        self.lookups.remove(uid);
         self.volumes.remove(uid);
-        self.teller.forget(uid);
+        self.events.forget(uid);
     }
 
     fn forget(&mut self, uid: &str) {
-        self.close(uid);
+        self.dequeue(uid);
         self.scheduler.remove_pod(uid);
-        self.shadow.gone(uid);
-        self.stirred = true;
+        self.shadow.remove_pod(uid);
+        self.should_retry = true;
     }
 
     /// Schedules the pods that are due in the queue.
     fn decide(&mut self) {
-        if std::mem::take(&mut self.stirred) {
-            self.queue.stir();
+        if std::mem::take(&mut self.should_retry) {
+            self.queue.on_cluster_change();
         }
         let now = boot_now();
         while self.binding.len() < BINDINGS_MAX {
@@ -348,14 +353,14 @@ impl Shell {
                         .flatten();
                     let nominated = evicted.as_ref().map(|eviction| eviction.node.clone());
                     for victim in evicted.into_iter().flat_map(|eviction| eviction.victims) {
-                        self.end_for(&pod, &victim);
+                        self.preempt(&pod, &victim);
                     }
-                    self.teller.refused(&pod, unfit.to_string(), nominated);
-                    if self.volumes.get(&pod.uid).is_some_and(|all| all.iter().any(Waiting::is_for_people)) {
+                    self.events.refused(&pod, unfit.to_string(), nominated);
+                    if self.volumes.get(&pod.uid).is_some_and(|all| all.iter().any(PendingClaim::is_manual)) {
                         // Volumes are not watched, so poll for new ones.
                         self.queue.remove(&pod.uid);
                         self.volumes.remove(&pod.uid);
-                        self.look_again(pod, VOLUMES_AGAIN);
+                        self.retry_later(pod, VOLUME_RETRY_DELAY);
                     }
                 }
             }
@@ -365,21 +370,21 @@ impl Shell {
     fn bind(&mut self, pod: Arc<PodSpec>, choice: &Choice) {
         let waiting = self.volumes.remove(&pod.uid).unwrap_or_default();
         self.queue.remove(&pod.uid);
-        self.looks.remove(&pod.uid);
+        self.lookups.remove(&pod.uid);
         // Assume that the pod is on the node. This is undone if the binding fails.
         self.scheduler.set_pod(Arc::clone(&pod), &choice.node);
         self.binding.insert(pod.uid.clone(), Arc::clone(&pod));
-        let (client, why) = (self.client.clone(), tell::why(choice));
+        let (client, why) = (self.client.clone(), events::why(choice));
         let node = self.nodes.get(&choice.node).cloned().unwrap_or_default();
         self.tasks.spawn(async move {
             let bound = bind(&client, &pod, &node, &waiting, &why).await;
-            Done::Bound(pod, tell::assigned(&node.name, &why), bound)
+            TaskResult::Bound(pod, events::assigned(&node.name, &why), bound)
         });
     }
 
     /// Preempts a pod in favour of a more important one.
-    fn end_for(&mut self, pod: &PodSpec, victim: &Arc<PodSpec>) {
-        self.teller.preempted(victim, pod);
+    fn preempt(&mut self, pod: &PodSpec, victim: &Arc<PodSpec>) {
+        self.events.preempted(victim, pod);
         let (client, victim) = (self.client.clone(), Arc::clone(victim));
         tokio::spawn(async move {
             let only = Preconditions { uid: Some(victim.uid.clone()), resource_version: None };
@@ -392,44 +397,44 @@ impl Shell {
         });
     }
 
-    fn end(&mut self, done: Done) {
+    fn on_task_result(&mut self, done: TaskResult) {
         match done {
-            Done::Reached(look, pod, reached) => {
+            TaskResult::VolumesResolved(lookup, pod, reached) => {
                 let uid = pod.uid().unwrap_or_default();
-                if self.looks.get(&uid) != Some(&look) {
+                if self.lookups.get(&uid) != Some(&lookup) {
                     return;
                 }
-                self.looks.remove(&uid);
+                self.lookups.remove(&uid);
                 match reached {
                     Ok(reach) => {
-                        self.open(read::pod(&pod, reach.volumes, reach.sole_claims), reach.waiting);
+                        self.enqueue(read::pod(&pod, reach.volumes, reach.sole_claims), reach.waiting);
                     }
                     Err(error) => {
                         let known = Arc::new(read::pod(&pod, Vec::new(), Vec::new()));
-                        self.teller.refused(&known, error.to_string(), None);
-                        self.look_again(known, AGAIN);
+                        self.events.refused(&known, error.to_string(), None);
+                        self.retry_later(known, RETRY_DELAY);
                     }
                 }
             }
-            Done::Again(Some(pod)) => self.hear_pod(*pod),
-            Done::Again(None) => {}
-            Done::Bound(pod, words, Ok(())) => {
+            TaskResult::Refetched(Some(pod)) => self.on_pod(*pod),
+            TaskResult::Refetched(None) => {}
+            TaskResult::Bound(pod, words, Ok(())) => {
                 self.binding.remove(&pod.uid);
-                self.teller.assigned(&pod, &words);
+                self.events.assigned(&pod, &words);
             }
-            Done::Bound(pod, _, Err(error)) => {
+            TaskResult::Bound(pod, _, Err(error)) => {
                 self.binding.remove(&pod.uid);
                 self.scheduler.remove_pod(&pod.uid);
                 if !matches!(error, CallError::Refused(404, _)) {
-                    self.teller.refused(&pod, format!("it was not bound: {error}"), None);
-                    self.look_again(pod, AGAIN);
+                    self.events.refused(&pod, format!("it was not bound: {error}"), None);
+                    self.retry_later(pod, RETRY_DELAY);
                 }
             }
         }
     }
 
     /// Fetches a pod again after `pause`, to retry scheduling it.
-    fn look_again(&mut self, pod: Arc<PodSpec>, pause: Duration) {
+    fn retry_later(&mut self, pod: Arc<PodSpec>, pause: Duration) {
         let client = self.client.clone();
         self.tasks.spawn(async move {
             let api: Api<Pod> = Api::namespaced(client, &pod.namespace);
@@ -437,7 +442,7 @@ impl Shell {
                 tokio::time::sleep(pause).await;
                 if let Ok(found) = find(&api, &pod.name).await {
                     let same = found.filter(|found| found.uid().as_ref() == Some(&pod.uid));
-                    return Done::Again(same.map(Box::new));
+                    return TaskResult::Refetched(same.map(Box::new));
                 }
             }
         });
@@ -455,13 +460,13 @@ async fn bind(
     client: &Client,
     pod: &PodSpec,
     node: &NodeSpec,
-    waiting: &[Waiting],
+    waiting: &[PendingClaim],
     why: &str,
 ) -> Result<(), CallError> {
-    let mut looks = 0;
-    while !settle(client, &pod.namespace, waiting, node).await? {
-        looks += 1;
-        if looks == VOLUME_LOOKS {
+    let mut polls = 0;
+    while !bind_volumes(client, &pod.namespace, waiting, node).await? {
+        polls += 1;
+        if polls == VOLUME_POLLS {
             return Err(CallError::Refused(504, "its volumes are not there yet".to_owned()));
         }
         tokio::time::sleep(VOLUME_PAUSE).await;

@@ -152,18 +152,18 @@ pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, sole_claims: Vec<Strin
         priority: spec.priority.unwrap_or(0),
         preempts: spec.preemption_policy.as_deref() != Some("Never"),
         // CODECO's own replicas are preempted only by their lead.
-        yields: pod.labels().get("app.kubernetes.io/managed-by").is_none_or(|by| by != "codeco"),
+        is_preemptible: pod.labels().get("app.kubernetes.io/managed-by").is_none_or(|by| by != "codeco"),
         is_pinned: owners.iter().any(|owner| owner.kind == "DaemonSet" || owner.kind == "Node"),
-        leaves: pod.metadata.deletion_timestamp.is_some(),
-        since: started.map_or(i64::MAX, |time| time.0.as_second()),
-        wants: requests(spec),
+        is_terminating: pod.metadata.deletion_timestamp.is_some(),
+        started_at: started.map_or(i64::MAX, |time| time.0.as_second()),
+        requests: requests(spec),
         demand: Arc::new(demand(spec, &affinity, volumes)),
         ports: ports(spec),
         claims: claims(pod),
-        sole_claims,
-        near: terms(near.required_during_scheduling_ignored_during_execution),
-        apart: terms(apart.required_during_scheduling_ignored_during_execution),
-        liked: liked.map(|(weight, term)| (weight, affinity_term(term, &namespace))).collect(),
+        exclusive_claims: sole_claims,
+        affinity: terms(near.required_during_scheduling_ignored_during_execution),
+        anti_affinity: terms(apart.required_during_scheduling_ignored_during_execution),
+        preferred: liked.map(|(weight, term)| (weight, affinity_term(term, &namespace))).collect(),
         spread: spread(pod, spec),
         namespace,
     }
@@ -190,7 +190,7 @@ fn demand(spec: &KubernetesPod, affinity: &Affinity, volumes: Vec<Vec<NodeTerm>>
     Demand {
         selector: selector.map(|(key, value)| (key.clone(), one_of([value.clone()]))).collect(),
         any_of: required.map(|required| required.node_selector_terms.iter().map(node_term).collect()),
-        liked: liked.map(|wish| (wish.weight.unsigned_abs(), node_term(&wish.preference))).collect(),
+        preferred: liked.map(|wish| (wish.weight.unsigned_abs(), node_term(&wish.preference))).collect(),
         tolerations: tolerations.collect(),
         volumes,
     }
@@ -216,20 +216,20 @@ fn condition(operator: &str, values: Option<&[String]>) -> LabelCondition {
         "NotIn" => LabelCondition::NotIn(values.iter().cloned().collect()),
         "Exists" => LabelCondition::Exists,
         "DoesNotExist" => LabelCondition::Absent,
-        "Gt" => bound().map_or_else(nothing, LabelCondition::Above),
-        "Lt" => bound().map_or_else(nothing, LabelCondition::Below),
-        _ => nothing(),
+        "Gt" => bound().map_or_else(never_matches, LabelCondition::Above),
+        "Lt" => bound().map_or_else(never_matches, LabelCondition::Below),
+        _ => never_matches(),
     }
 }
 
 /// Returns a condition that never matches. Used for conditions that are not understood.
-fn nothing() -> LabelCondition {
+fn never_matches() -> LabelCondition {
     LabelCondition::In(BTreeSet::new())
 }
 
 /// Converts a label selector. An absent selector matches nothing, and an empty one matches everything.
 fn selector(selector: Option<&LabelSelector>) -> Selector {
-    let Some(selector) = selector else { return [(String::new(), nothing())].into_iter().collect() };
+    let Some(selector) = selector else { return [(String::new(), never_matches())].into_iter().collect() };
     let labels = selector.match_labels.iter().flatten();
     let labels = labels.map(|(key, value)| (key.clone(), one_of([value.clone()])));
     let rest = selector.match_expressions.iter().flatten();
@@ -243,7 +243,7 @@ fn affinity_term(term: PodAffinityTerm, namespace: &str) -> AffinityTerm {
     }
     let pods = PodSelector {
         namespaces,
-        namespaces_like: term.namespace_selector.as_ref().map(|like| selector(Some(like))),
+        namespace_selector: term.namespace_selector.as_ref().map(|like| selector(Some(like))),
         labels: selector(term.label_selector.as_ref()),
     };
     AffinityTerm { pods, topology: term.topology_key }
@@ -264,10 +264,10 @@ fn spread(pod: &Pod, spec: &KubernetesPod) -> Vec<Spread> {
         topology: topology.to_owned(),
         pods: pods.clone(),
         skew,
-        places_min: 0,
+        domains_min: 0,
         is_required: false,
-        minds_affinity: true,
-        minds_taints: false,
+        honors_affinity: true,
+        honors_taints: false,
     };
     vec![apart(HOSTNAME, 3), apart(ZONE, 5)]
 }
@@ -280,10 +280,10 @@ fn constraint(wanted: &TopologySpreadConstraint, own: &Labels) -> Spread {
         topology: wanted.topology_key.clone(),
         pods,
         skew: wanted.max_skew.unsigned_abs(),
-        places_min: wanted.min_domains.map_or(0, i32::unsigned_abs),
+        domains_min: wanted.min_domains.map_or(0, i32::unsigned_abs),
         is_required: wanted.when_unsatisfiable == "DoNotSchedule",
-        minds_affinity: wanted.node_affinity_policy.as_deref() != Some("Ignore"),
-        minds_taints: wanted.node_taints_policy.as_deref() == Some("Honor"),
+        honors_affinity: wanted.node_affinity_policy.as_deref() != Some("Ignore"),
+        honors_taints: wanted.node_taints_policy.as_deref() == Some("Honor"),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use codeco_actors::kubernetes::WatchAgain;
+use codeco_actors::kubernetes::WatchBackoff;
 use codeco_placement::pods::Labels;
 use futures::future::FutureExt as _;
 use futures::stream::{BoxStream, SelectAll, StreamExt as _};
@@ -15,10 +15,10 @@ use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Client, ResourceExt};
 
 /// Maximum back-off for re-establishing a watch.
-pub(super) const AWAY_MAX: Duration = Duration::from_secs(4);
+pub(super) const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 /// A change in the cluster.
-pub(super) enum Heard {
+pub(super) enum ClusterChange {
     /// A node was added or changed.
     Node(Box<Node>),
     /// The node with this name was deleted.
@@ -43,7 +43,7 @@ enum Raw {
 
 /// The objects that a watch has reported, for detecting deletions after a relist.
 #[derive(Default)]
-struct Known {
+struct WatchedKeys {
     is_listed: bool,
     now: BTreeSet<String>,
     before: BTreeSet<String>,
@@ -51,12 +51,12 @@ struct Known {
 
 pub(super) struct Watches {
     events: SelectAll<BoxStream<'static, Raw>>,
-    nodes: Known,
-    pods: Known,
-    namespaces: Known,
+    nodes: WatchedKeys,
+    pods: WatchedKeys,
+    namespaces: WatchedKeys,
     budgets: BTreeMap<String, PodDisruptionBudget>,
     /// Changes that were received but not consumed yet.
-    heard: VecDeque<Heard>,
+    pending: VecDeque<ClusterChange>,
     away: bool,
 }
 
@@ -67,25 +67,26 @@ impl Watches {
         events.push(stream(client, Raw::Pod));
         events.push(stream(client, Raw::Namespace));
         events.push(stream(client, Raw::Budget));
-        let (nodes, pods, namespaces) = (Known::default(), Known::default(), Known::default());
+        let (nodes, pods, namespaces) =
+            (WatchedKeys::default(), WatchedKeys::default(), WatchedKeys::default());
         let (budgets, heard) = (BTreeMap::new(), VecDeque::new());
-        Self { events, nodes, pods, namespaces, budgets, heard, away: false }
+        Self { events, nodes, pods, namespaces, budgets, pending: heard, away: false }
     }
 
     /// Returns `true` once nodes, pods and namespaces have all been listed. No decision may be made before
     /// that.
-    pub(super) fn know_all(&self) -> bool {
+    pub(super) fn is_synced(&self) -> bool {
         [&self.nodes, &self.pods, &self.namespaces].into_iter().all(|known| known.is_listed)
     }
 
     /// Waits for the next change. Cancel safe.
-    pub(super) async fn next(&mut self) -> Heard {
+    pub(super) async fn next(&mut self) -> ClusterChange {
         loop {
-            if let Some(heard) = self.heard.pop_front() {
-                return heard;
+            if let Some(change) = self.pending.pop_front() {
+                return change;
             }
             match self.events.next().await {
-                Some(raw) => self.take(raw),
+                Some(raw) => self.handle_event(raw),
                 // Watch streams never end.
                 None => std::future::pending().await,
             }
@@ -93,11 +94,11 @@ impl Watches {
     }
 
     /// Returns the next change if one is available without waiting.
-    pub(super) fn ready(&mut self) -> Option<Heard> {
+    pub(super) fn ready(&mut self) -> Option<ClusterChange> {
         self.next().now_or_never()
     }
 
-    fn take(&mut self, raw: Raw) {
+    fn handle_event(&mut self, raw: Raw) {
         if let Raw::Failed(error) = raw {
             if !std::mem::replace(&mut self.away, true) {
                 tracing::warn!(%error, "the cluster cannot be watched; trying again, no pod gets a node meanwhile");
@@ -105,36 +106,38 @@ impl Watches {
             return;
         }
         self.away = false;
-        let heard = &mut self.heard;
+        let pending = &mut self.pending;
         match raw {
-            Raw::Node(event) => self.nodes.take(event, ResourceExt::name_any, |change| {
-                heard.push_back(match change {
-                    Ok(node) => Heard::Node(Box::new(node)),
-                    Err(name) => Heard::NodeGone(name),
+            Raw::Node(event) => self.nodes.apply(event, ResourceExt::name_any, |change| {
+                pending.push_back(match change {
+                    Ok(node) => ClusterChange::Node(Box::new(node)),
+                    Err(name) => ClusterChange::NodeGone(name),
                 });
             }),
-            Raw::Pod(event) => self.pods.take(
+            Raw::Pod(event) => self.pods.apply(
                 event,
                 |pod: &Pod| pod.uid().unwrap_or_default(),
                 |change| {
-                    heard.push_back(match change {
-                        Ok(pod) => Heard::Pod(Box::new(pod)),
-                        Err(uid) => Heard::PodGone(uid),
+                    pending.push_back(match change {
+                        Ok(pod) => ClusterChange::Pod(Box::new(pod)),
+                        Err(uid) => ClusterChange::PodGone(uid),
                     });
                 },
             ),
-            Raw::Namespace(event) => self.namespaces.take(event, ResourceExt::name_any, |change| {
-                heard.push_back(match change {
-                    Ok(namespace) => Heard::Namespace(namespace.name_any(), namespace.labels().clone()),
-                    Err(name) => Heard::Namespace(name, Labels::new()),
+            Raw::Namespace(event) => self.namespaces.apply(event, ResourceExt::name_any, |change| {
+                pending.push_back(match change {
+                    Ok(namespace) => {
+                        ClusterChange::Namespace(namespace.name_any(), namespace.labels().clone())
+                    }
+                    Err(name) => ClusterChange::Namespace(name, Labels::new()),
                 });
             }),
-            Raw::Budget(event) => self.take_budget(event),
+            Raw::Budget(event) => self.handle_budget_event(event),
             Raw::Failed(_) => {}
         }
     }
 
-    fn take_budget(&mut self, event: Event<PodDisruptionBudget>) {
+    fn handle_budget_event(&mut self, event: Event<PodDisruptionBudget>) {
         match event {
             Event::Init => return self.budgets.clear(),
             Event::InitApply(budget) | Event::Apply(budget) => {
@@ -145,7 +148,7 @@ impl Watches {
             }
             Event::InitDone => {}
         }
-        self.heard.push_back(Heard::Budgets(self.budgets.values().cloned().collect()));
+        self.pending.push_back(ClusterChange::Budgets(self.budgets.values().cloned().collect()));
     }
 }
 
@@ -159,27 +162,27 @@ where
         + 'static,
 {
     let events = watcher(Api::<K>::all(client.clone()), watcher::Config::default())
-        .backoff(WatchAgain::within(AWAY_MAX));
+        .backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
     events.map(move |event| event.map_or_else(Raw::Failed, kind)).boxed()
 }
 
-impl Known {
-    fn take<K>(&mut self, event: Event<K>, name: fn(&K) -> String, mut tell: impl FnMut(Result<K, String>)) {
+impl WatchedKeys {
+    fn apply<K>(&mut self, event: Event<K>, name: fn(&K) -> String, mut emit: impl FnMut(Result<K, String>)) {
         match event {
             Event::Init => self.before = std::mem::take(&mut self.now),
             Event::InitApply(object) | Event::Apply(object) => {
                 let name = name(&object);
                 self.before.remove(&name);
                 self.now.insert(name);
-                tell(Ok(object));
+                emit(Ok(object));
             }
             Event::Delete(object) => {
                 self.now.remove(&name(&object));
-                tell(Err(name(&object)));
+                emit(Err(name(&object)));
             }
             Event::InitDone => {
                 self.is_listed = true;
-                std::mem::take(&mut self.before).into_iter().for_each(|name| tell(Err(name)));
+                std::mem::take(&mut self.before).into_iter().for_each(|name| emit(Err(name)));
             }
         }
     }

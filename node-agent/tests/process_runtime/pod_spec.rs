@@ -10,7 +10,7 @@ use codeco_protocol::units::Micros;
 use serde_json::{Value, json};
 
 use super::support::*;
-use super::{log_holds, log_of};
+use super::{log_of, wait_for_log};
 
 /// A node whose guard has a folder inside the agent's, as in a fleet.
 struct Site {
@@ -62,7 +62,7 @@ async fn variables_come_from_each_other_from_files_of_the_node_and_from_the_repl
     });
     let script = r#"echo "$* $NAME $CODECO_FENCING_TOKEN"; exec sleep 1000"#;
     runtime.start(of_pod("web", &json!({"containers": [shell(script, container)]}))).await.unwrap();
-    log_holds(&runtime, "web", "\n").await;
+    wait_for_log(&runtime, "web", "\n").await;
     assert_eq!(
         log_of(&runtime, "web").await,
         "se$(HOST)cret@db.example/$(NAME) $(URL) $(UNKNOWN) 0 trial-web-0 0.0.0.1\n"
@@ -80,7 +80,7 @@ async fn container_is_not_started_without_its_secret_and_runs_once_that_is_there
     let file = site.path("secrets/default/db/a");
     assert_eq!(message, format!("container \"main\": env[0].valueFrom: this node has no {}", file.display()));
     site.write("secrets/default/db/a", "it");
-    log_holds(&runtime, "web", "has it\n").await;
+    wait_for_log(&runtime, "web", "has it\n").await;
     assert_eq!(log_of(&runtime, "web").await.matches("\nhas").count(), 1);
 }
 
@@ -132,7 +132,7 @@ async fn volumes_are_seen_by_their_container_alone_and_only_a_claim_outlasts_it(
     if probe_namespaces().is_err() {
         return assert!(wait_for_unready(&mut events, &replica("web")).await.contains("CAP_SYS_ADMIN"));
     }
-    log_holds(&runtime, "web", "done\n").await;
+    wait_for_log(&runtime, "web", "done\n").await;
     let entries = |folder: PathBuf| fs::read_dir(folder).unwrap().count();
     assert_eq!(["config", "data", "cache"].map(|name| entries(site.path(name))), [0; 3]);
     let scratch = site.node.folder.path().join("scratch");
@@ -160,9 +160,9 @@ async fn container_and_its_probe_run_as_their_user_who_can_leave_a_checkpoint() 
     }
     runtime.start(workload).await.unwrap();
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
-    log_holds(&runtime, "web", "is 4321:77\n").await;
+    wait_for_log(&runtime, "web", "is 4321:77\n").await;
     runtime.stop(&replica("web"), token(1)).await.unwrap();
-    assert_eq!(runtime.left(&replica("web"), token(1)).await, Ok(Some(Reference::read(b"8").unwrap())));
+    assert_eq!(runtime.checkpoint(&replica("web"), token(1)).await, Ok(Some(Reference::read(b"8").unwrap())));
 }
 
 #[tokio::test]

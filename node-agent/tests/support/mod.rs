@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 /// Timeout that is long enough for the slowest machine. It is reached only if the awaited event never
 /// happens.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A test node with its own state folder. Dropping it kills all its processes.
 pub struct Node {
@@ -68,10 +68,10 @@ impl Drop for Node {
     /// Kills processes until two consecutive scans find none, because a process briefly has no mark during
     /// `exec`.
     fn drop(&mut self) {
-        let mut clean_looks = 0;
-        while clean_looks < 2 {
+        let mut clean_scans = 0;
+        while clean_scans < 2 {
             let left: Vec<Pid> = self.guards().into_iter().chain(self.processes()).collect();
-            clean_looks = if left.is_empty() { clean_looks + 1 } else { 0 };
+            clean_scans = if left.is_empty() { clean_scans + 1 } else { 0 };
             for pid in left {
                 let _ = kill_process(pid, Signal::KILL);
             }
@@ -187,15 +187,15 @@ pub async fn wait_for_end(events: &mut Events, of: &ReplicaId) -> RuntimeEventKi
 }
 
 pub async fn within<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what).await.expect("it happens within a minute")
+    tokio::time::timeout(TEST_TIMEOUT, what).await.expect("it happens within a minute")
 }
 
 /// Polls a condition that has no event. Panics if it is still false at the timeout.
 pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let look = async {
+    let poll = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, look).await.unwrap_or_else(|_| panic!("never came true: {what}"));
+    tokio::time::timeout(TEST_TIMEOUT, poll).await.unwrap_or_else(|_| panic!("never came true: {what}"));
 }

@@ -22,7 +22,7 @@ pub struct Voter {
 
 /// The role of a voter in the electorate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
-pub enum Role {
+pub enum VoterRole {
     /// Votes, keeps records, may lead.
     Member,
     /// Votes and keeps records, never leads.
@@ -43,45 +43,45 @@ pub enum ElectorateError {
     Full,
     /// No remaining voter could lead.
     #[error("the electorate would have no voter that may lead; add another first")]
-    NobodyLeads,
+    NoEligibleLead,
 }
 
 /// The versioned set of a cluster's voters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Electorate {
     version: u64,
-    voters: BTreeMap<Voter, Role>,
+    voters: BTreeMap<Voter, VoterRole>,
 }
 
 impl Electorate {
     /// The first version: one voter.
     #[must_use]
     pub fn of_one(voter: Voter) -> Self {
-        Self { version: 1, voters: BTreeMap::from([(voter, Role::Member)]) }
+        Self { version: 1, voters: BTreeMap::from([(voter, VoterRole::Member)]) }
     }
 
     /// Creates an electorate of one voter with a version greater than `above`. An operator imposes it when a
     /// majority is permanently lost.
     #[must_use]
     pub fn imposed(voter: Voter, above: u64) -> Self {
-        Self { version: above.saturating_add(1), voters: BTreeMap::from([(voter, Role::Member)]) }
+        Self { version: above.saturating_add(1), voters: BTreeMap::from([(voter, VoterRole::Member)]) }
     }
 
-    /// Creates an electorate from received data, without validation: see [`Electorate::is_sound`].
+    /// Creates an electorate from received data, without validation: see [`Electorate::is_valid`].
     #[must_use]
-    pub fn told(version: u64, voters: impl IntoIterator<Item = (Voter, Role)>) -> Self {
+    pub fn from_unchecked(version: u64, voters: impl IntoIterator<Item = (Voter, VoterRole)>) -> Self {
         Self { version, voters: voters.into_iter().collect() }
     }
 
     /// Returns `true` if valid changes could have produced this electorate. One read from disk or the network
     /// may be invalid.
     #[must_use]
-    pub fn is_sound(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         let mut members: Vec<MemberId> = self.voters.keys().map(|voter| voter.member).collect();
         members.dedup();
         members.len() == self.voters.len()
             && self.voters.len() <= VOTERS_MAX
-            && self.voters.values().any(|role| *role == Role::Member)
+            && self.voters.values().any(|role| *role == VoterRole::Member)
     }
 
     /// Returns the voter entry of `member`, with any incarnation.
@@ -100,7 +100,7 @@ impl Electorate {
     ///
     /// # Errors
     /// [`ElectorateError::AlreadyVotes`], [`ElectorateError::Full`].
-    pub fn with(&self, voter: Voter, role: Role) -> Result<Self, ElectorateError> {
+    pub fn with(&self, voter: Voter, role: VoterRole) -> Result<Self, ElectorateError> {
         if self.voters.keys().any(|known| known.member == voter.member) {
             return Err(ElectorateError::AlreadyVotes(voter.member));
         }
@@ -115,14 +115,14 @@ impl Electorate {
     /// Returns the next version, with `voter` removed.
     ///
     /// # Errors
-    /// [`ElectorateError::NoVoter`], [`ElectorateError::NobodyLeads`].
+    /// [`ElectorateError::NoVoter`], [`ElectorateError::NoEligibleLead`].
     pub fn without(&self, voter: Voter) -> Result<Self, ElectorateError> {
         let mut next = self.next();
         if next.voters.remove(&voter).is_none() {
             return Err(ElectorateError::NoVoter(voter));
         }
-        if !next.voters.values().any(|role| *role == Role::Member) {
-            return Err(ElectorateError::NobodyLeads);
+        if !next.voters.values().any(|role| *role == VoterRole::Member) {
+            return Err(ElectorateError::NoEligibleLead);
         }
         Ok(next)
     }
@@ -138,7 +138,7 @@ impl Electorate {
     }
 
     /// The voters, in the order of their ids.
-    pub fn voters(&self) -> impl Iterator<Item = (Voter, Role)> {
+    pub fn voters(&self) -> impl Iterator<Item = (Voter, VoterRole)> {
         self.voters.iter().map(|(voter, role)| (*voter, *role))
     }
 
@@ -151,7 +151,7 @@ impl Electorate {
     /// Returns `true` if `voter` may become the lead.
     #[must_use]
     pub fn may_lead(&self, voter: Voter) -> bool {
-        self.voters.get(&voter) == Some(&Role::Member)
+        self.voters.get(&voter) == Some(&VoterRole::Member)
     }
 
     /// The number of voters in a majority. With two voters, both are needed.
@@ -161,7 +161,7 @@ impl Electorate {
     }
 
     /// Returns the highest value that a majority has reached, or `None` if too few voters have a value.
-    pub fn reached<T: Ord>(&self, value: impl Fn(Voter) -> Option<T>) -> Option<T> {
+    pub fn quorum_value<T: Ord>(&self, value: impl Fn(Voter) -> Option<T>) -> Option<T> {
         let mut values: Vec<T> = self.voters.keys().filter_map(|voter| value(*voter)).collect();
         values.sort_unstable_by(|a, b| b.cmp(a));
         values.into_iter().nth(self.majority() - 1)
@@ -177,20 +177,20 @@ mod tests {
     }
 
     fn of(mask: u32) -> Electorate {
-        let voters = (0..6).filter(|n| mask & (1 << n) != 0).map(|n| (voter(n), Role::Member)).collect();
+        let voters = (0..6).filter(|n| mask & (1 << n) != 0).map(|n| (voter(n), VoterRole::Member)).collect();
         Electorate { version: 1, voters }
     }
 
     /// Returns `true` if some majority of `a` shares no voter with some majority of `b`.
     fn can_be_disjoint(a: &Electorate, b: &Electorate) -> bool {
         let wins = |electorate: &Electorate, votes: u32| {
-            electorate.reached(|v| (votes & (1 << v.member.0) != 0).then_some(())).is_some()
+            electorate.quorum_value(|v| (votes & (1 << v.member.0) != 0).then_some(())).is_some()
         };
         (0..64).any(|votes| wins(a, votes) && wins(b, 63 & !votes))
     }
 
     fn changes(electorate: &Electorate) -> Vec<Electorate> {
-        let added = (0..6).filter_map(|n| electorate.with(voter(n), Role::Member).ok());
+        let added = (0..6).filter_map(|n| electorate.with(voter(n), VoterRole::Member).ok());
         let removed = (0..6).filter_map(|n| electorate.without(voter(n)).ok());
         added.chain(removed).collect()
     }
@@ -220,21 +220,21 @@ mod tests {
 
     #[test]
     fn electorate_of_two_needs_both_and_with_a_witness_two_of_three() {
-        let two = Electorate::of_one(voter(0)).with(voter(1), Role::Member).unwrap();
+        let two = Electorate::of_one(voter(0)).with(voter(1), VoterRole::Member).unwrap();
         assert_eq!(two.majority(), 2);
-        let three = two.with(voter(2), Role::Witness).unwrap();
+        let three = two.with(voter(2), VoterRole::Witness).unwrap();
         assert_eq!(three.majority(), 2);
         assert!(!three.may_lead(voter(2)) && three.contains(voter(2)));
         let witness_alone = three.without(voter(0)).unwrap().without(voter(1));
-        assert_eq!(witness_alone, Err(ElectorateError::NobodyLeads));
+        assert_eq!(witness_alone, Err(ElectorateError::NoEligibleLead));
     }
 
     #[test]
     fn electorate_member_with_a_new_life_is_admitted_only_after_its_old_one_is_removed() {
-        let old = Electorate::of_one(voter(0)).with(voter(1), Role::Member).unwrap();
+        let old = Electorate::of_one(voter(0)).with(voter(1), VoterRole::Member).unwrap();
         let reborn = Voter { incarnation: Incarnation(2), ..voter(1) };
         assert!(!old.contains(reborn));
-        assert_eq!(old.with(reborn, Role::Member), Err(ElectorateError::AlreadyVotes(reborn.member)));
-        assert!(old.without(voter(1)).unwrap().with(reborn, Role::Member).unwrap().contains(reborn));
+        assert_eq!(old.with(reborn, VoterRole::Member), Err(ElectorateError::AlreadyVotes(reborn.member)));
+        assert!(old.without(voter(1)).unwrap().with(reborn, VoterRole::Member).unwrap().contains(reborn));
     }
 }

@@ -1,7 +1,7 @@
 //! Election of the lead by majority lease.
 //!
 //! Like the rules for a replica, these rules are small enough to be model-checked exhaustively:
-//! [`electorate`] (the set of voters and its changes), [`voter`] (a voter's promises) and [`office`] (the
+//! [`electorate`] (the set of voters and its changes), [`voter`] (a voter's promises) and [`quorum`] (the
 //! conclusions a candidate or lead may draw from the answers).
 //!
 //! The protocol is Raft (Ongaro and Ousterhout, USENIX ATC 2014) without log reconciliation: a lead begins
@@ -15,5 +15,5 @@
 
 pub mod elector;
 pub mod electorate;
-pub mod office;
+pub mod quorum;
 pub mod voter;

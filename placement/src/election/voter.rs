@@ -1,9 +1,9 @@
 //! A voter's promises: it supports one lead at a time, rejects candidates with older records, and rejects
 //! records of older terms.
 //!
-//! Contract for the shell: [`Ballot::promised`] and [`Ballot::last`] must be on disk before any answer that
-//! depends on them is sent. [`Ballot::bound_until`] is not persisted: a voter that restarts waits out one
-//! lease instead.
+//! Contract for the shell: [`VoterState::promised`] and [`VoterState::last`] must be on disk before any
+//! answer that depends on them is sent. [`VoterState::bound_until`] is not persisted: a voter that restarts
+//! waits out one lease instead.
 
 pub use codeco_protocol::election::Position;
 use codeco_protocol::ids::MemberId;
@@ -32,13 +32,13 @@ pub enum Refusal {
 
 /// A voter's state: the term it voted for, the position of its last record, and the lease it has granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Ballot {
+pub struct VoterState {
     promised: Term,
     last: Position,
     bound_until: BootTime,
 }
 
-impl Ballot {
+impl VoterState {
     /// A voter that was just admitted and never promised anything.
     #[must_use]
     pub fn admitted() -> Self {
@@ -77,7 +77,7 @@ impl Ballot {
     /// Votes for a term, or renews its lease.
     ///
     /// # Errors
-    /// As for [`Ballot::would_grant`]. The state is unchanged on error.
+    /// As for [`VoterState::would_grant`]. The state is unchanged on error.
     pub fn grant(
         &mut self,
         now: BootTime,
@@ -105,7 +105,7 @@ impl Ballot {
     /// # Errors
     /// [`Refusal::OldTerm`] if the record is not of the promised term; [`Refusal::Gap`] if the previous
     /// record is missing.
-    pub fn take(&mut self, at: Position) -> Result<Position, Refusal> {
+    pub fn accept(&mut self, at: Position) -> Result<Position, Refusal> {
         if at.term != self.promised {
             return Err(Refusal::OldTerm(self.promised));
         }
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn ballot_bound_to_a_lead_refuses_a_returning_member_until_the_lease_is_waited_out() {
-        let mut ballot = Ballot::admitted();
+        let mut ballot = VoterState::admitted();
         ballot.grant(BootTime(1_000), term(1, 1), Position::default(), &LEASE).unwrap();
         let other = term(2, 2);
         let refusal = Refusal::Bound { to: MemberId(1), until: BootTime(1_110) };
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn ballot_votes_for_one_lead_of_each_number() {
-        let mut ballot = Ballot::admitted();
+        let mut ballot = VoterState::admitted();
         ballot.grant(BootTime(0), term(3, 1), Position::default(), &LEASE).unwrap();
         let (free, last) = (ballot.bound_until(), Position::default());
         assert_eq!(ballot.would_grant(free, term(3, 2), last), Err(Refusal::OldTerm(term(3, 1))));
@@ -189,24 +189,24 @@ mod tests {
 
     #[test]
     fn ballot_recovered_from_its_journal_sits_out_but_lets_its_lead_return() {
-        let mut ballot = Ballot::recovered(term(1, 1), Position::default(), BootTime(0), &LEASE);
+        let mut ballot = VoterState::recovered(term(1, 1), Position::default(), BootTime(0), &LEASE);
         assert!(ballot.would_grant(BootTime(109), term(2, 2), Position::default()).is_err());
         assert_eq!(ballot.grant(BootTime(1), term(2, 1), Position::default(), &LEASE), Ok(()));
-        let empty = Ballot::recovered(Term::default(), Position::default(), BootTime(0), &LEASE);
+        let empty = VoterState::recovered(Term::default(), Position::default(), BootTime(0), &LEASE);
         assert_eq!(empty.bound_until(), BootTime(0), "what promised nothing has nothing to sit out");
     }
 
     #[test]
     fn ballot_takes_records_in_order_of_the_promised_term_only() {
-        let mut ballot = Ballot::admitted();
+        let mut ballot = VoterState::admitted();
         let at = |number, sequence| Position { term: term(number, 1), sequence };
-        assert_eq!(ballot.take(at(1, 0)), Err(Refusal::OldTerm(Term::default())), "not voted for");
+        assert_eq!(ballot.accept(at(1, 0)), Err(Refusal::OldTerm(Term::default())), "not voted for");
         ballot.grant(BootTime(1), term(1, 1), Position::default(), &LEASE).unwrap();
-        assert_eq!(ballot.take(at(1, 1)), Err(Refusal::Gap(Position::default())), "no snapshot yet");
-        assert_eq!(ballot.take(at(1, 0)), Ok(at(1, 0)));
-        assert_eq!(ballot.take(at(1, 2)), Err(Refusal::Gap(at(1, 0))));
-        assert_eq!(ballot.take(at(1, 1)), Ok(at(1, 1)));
-        assert_eq!(ballot.take(at(1, 0)), Ok(at(1, 1)), "a repeated one takes nothing back");
+        assert_eq!(ballot.accept(at(1, 1)), Err(Refusal::Gap(Position::default())), "no snapshot yet");
+        assert_eq!(ballot.accept(at(1, 0)), Ok(at(1, 0)));
+        assert_eq!(ballot.accept(at(1, 2)), Err(Refusal::Gap(at(1, 0))));
+        assert_eq!(ballot.accept(at(1, 1)), Ok(at(1, 1)));
+        assert_eq!(ballot.accept(at(1, 0)), Ok(at(1, 1)), "a repeated one takes nothing back");
         let behind = ballot.would_grant(BootTime(1), term(2, 1), at(1, 0));
         assert_eq!(behind, Err(Refusal::Behind(at(1, 1))));
     }

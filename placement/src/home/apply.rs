@@ -6,14 +6,14 @@ use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::ChannelSpec;
 
 use super::constraints::leaders_of;
-use super::foreign::NUMBER_MAX;
+use super::validation::NUMBER_MAX;
 use super::{
     APPS_MAX, App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, Scope, ServiceSpec,
 };
 
 /// The result of applying a specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applied {
+pub struct AppliedSpec {
     /// The application.
     pub uid: AppUid,
     /// Generation of the specification.
@@ -70,7 +70,7 @@ impl Home {
         wall: WallTime,
         spec: AppSpec,
         out: &mut Vec<HomeOutput>,
-    ) -> Result<Applied, ApplyError> {
+    ) -> Result<AppliedSpec, ApplyError> {
         self.apply_renewing(now, wall, spec, &[], out)
     }
 
@@ -85,7 +85,7 @@ impl Home {
         mut spec: AppSpec,
         renew: &[ServiceName],
         out: &mut Vec<HomeOutput>,
-    ) -> Result<Applied, ApplyError> {
+    ) -> Result<AppliedSpec, ApplyError> {
         let (namespace, name) = (spec.context.namespace.clone(), spec.context.name.clone());
         let known = self.find(&namespace, &name).map(|(uid, app)| (uid, app.clone()));
         if known.is_none() && self.apps.len() >= APPS_MAX {
@@ -99,35 +99,35 @@ impl Home {
             let epoch = self.first_epoch(wall);
             self.record(HomeRecord::Applied { app: uid, epoch, generation: 1, spec, created: wall }, out);
             if let Some(app) = self.apps.get_mut(&uid) {
-                app.new_until = now + super::names::NEW_FOR;
+                app.new_until = now + super::name_conflicts::NEW_FOR;
             }
             self.after_apply(now, uid, 1, out);
-            return Ok(Applied { uid, generation: 1, created: true, changed: true });
+            return Ok(AppliedSpec { uid, generation: 1, created: true, changed: true });
         };
         if app.deleting {
             return Err(ApplyError::Deleting { namespace, name });
         }
-        if app.is_in_doubt() {
+        if app.is_awaiting_keepers() {
             return Err(ApplyError::InDoubt);
         }
         spec.context.uid = uid;
         // A cluster may run a later generation than a restored journal has.
-        let running = app.heard().into_iter().map(|(_, _, generation, ..)| generation).max();
+        let running = app.reported_copies().into_iter().map(|(_, _, generation, ..)| generation).max();
         let generation =
             app.generation.max(running.filter(|number| *number < NUMBER_MAX).unwrap_or(0)).saturating_add(1);
-        number_services(&app, &mut spec, generation);
+        assign_generations(&app, &mut spec, generation);
         for service in spec.services.iter_mut().filter(|service| renew.contains(&service.name)) {
             service.spec.generation = generation;
         }
         if spec == app.spec {
-            return Ok(Applied { uid, generation: app.generation, created: false, changed: false });
+            return Ok(AppliedSpec { uid, generation: app.generation, created: false, changed: false });
         }
-        self.unbound_the_unleased(uid, &spec, out);
+        self.suspend_lost_after(uid, &spec, out);
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };
         self.record(record, out);
         self.after_apply(now, uid, generation, out);
-        Ok(Applied { uid, generation, created: false, changed: true })
+        Ok(AppliedSpec { uid, generation, created: false, changed: true })
     }
 
     /// Returns the epoch for a new application. It exceeds those of deleted applications even if the clock
@@ -141,8 +141,8 @@ impl Home {
     fn after_apply(&mut self, now: BootTime, uid: AppUid, generation: u64, out: &mut Vec<HomeOutput>) {
         let name = self.apps.get(&uid).map(|app| app.spec.context.name.clone());
         out.extend(name.map(|name| HomeOutput::Note(HomeNote::Applied(uid, name, generation))));
-        self.match_replicas();
-        self.work(now, out);
+        self.sync_replica_entries();
+        self.run_full_pass(now, out);
     }
 
     /// Starts deleting an application by recalling all its mandates. It is removed once the last one has been
@@ -166,7 +166,7 @@ impl Home {
                 app.bidding = None;
             }
         }
-        self.work(now, out);
+        self.run_full_pass(now, out);
         Ok(uid)
     }
 
@@ -177,7 +177,7 @@ impl Home {
 
     /// Adds an entry for every desired replica. For applications being deleted, removes the entries without a
     /// mandate.
-    pub(super) fn match_replicas(&mut self) {
+    pub(super) fn sync_replica_entries(&mut self) {
         for app in self.apps.values_mut() {
             if app.deleting {
                 app.replicas.retain(|_, replica| replica.mandate.is_some() || !replica.lost.is_empty());
@@ -189,7 +189,7 @@ impl Home {
 
     /// Recalls the mandates of replicas that are no longer desired. Scaling down is rate-limited, so that a
     /// user can still correct a wrong replica count. A deletion cannot be undone, so it is not rate-limited.
-    pub(super) fn recall_what_is_unwanted(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
+    pub(super) fn recall_unwanted(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut unwanted = Vec::new();
         for (uid, app) in self.apps.range(scope) {
             for ((service, index), replica) in &app.replicas {
@@ -207,21 +207,21 @@ impl Home {
             }
         }
         for (deleting, record) in unwanted {
-            if deleting || self.brake.pace.step(now) {
+            if deleting || self.brake.rate_limit.try_step(now) {
                 self.record(record, out);
             }
         }
     }
 
-    pub(super) fn remove_what_is_back(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+    pub(super) fn complete_deletions(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let gone: Vec<AppUid> = self
             .apps
             .iter()
             .filter(|(_, app)| {
                 app.deleting
-                    && !app.is_in_doubt()
+                    && !app.is_awaiting_keepers()
                     && app.replicas.values().all(|r| r.mandate.is_none() && r.lost.is_empty())
-                    && self.all_know_of_the_end(app)
+                    && self.is_end_acknowledged(app)
             })
             .map(|(uid, _)| *uid)
             .collect();
@@ -229,7 +229,7 @@ impl Home {
             let Some(context) = self.apps.get(&app).map(|a| a.spec.context.clone()) else { continue };
             let retired = self.apps.get(&app).is_some_and(|app| app.retired);
             if !retired {
-                self.drop_copies(now, app, out);
+                self.drop_backups(now, app, out);
             }
             self.record(HomeRecord::Removed { app }, out);
             if !retired {
@@ -267,7 +267,7 @@ impl App {
 
 /// Assigns each service its generation. An unchanged service keeps the old one, so that its copies keep
 /// running.
-pub(super) fn number_services(app: &App, spec: &mut AppSpec, generation: u64) {
+pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64) {
     let services = spec.services.clone();
     for service in &mut spec.services {
         service.spec.generation = generation;

@@ -8,18 +8,18 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
-use codeco_protocol::demands::{Apart, Priority};
+use codeco_protocol::demands::{Priority, SpreadPreference};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{BidLine, ControlMessage, Demand, Obstacle};
+use codeco_protocol::messages::{BidLine, ControlMessage, Demand, FilterReason};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{ChannelSpec, PartitionPolicy};
 
 use super::{App, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, Scope, ServiceSpec};
-use crate::decision::{Decision, Level, intents_told};
+use crate::decision::{Decision, Level, describe_intents};
 use crate::delay::Delay;
 use crate::feasibility;
-use crate::score::{self, Partner, Ranking, Site, Weighing};
+use crate::score::{self, Partner, Ranking, ScoreWeights, Site};
 
 /// Maximum retry delay for a replica that no cluster can take.
 const RETRY: Micros = Micros::from_secs(1);
@@ -42,8 +42,9 @@ pub(super) struct Bidding {
 
 impl Home {
     pub(super) fn ask_for_bids(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
-        let is_due =
-            |app: &App| !app.deleting && app.bidding.is_none() && self.due(app, now).next().is_some();
+        let is_due = |app: &App| {
+            !app.deleting && app.bidding.is_none() && self.due_replicas(app, now).next().is_some()
+        };
         let waits = |app: &App| app.held_back.is_some();
         if !self.apps.range(scope).any(|(_, app)| is_due(app)) && !self.apps.values().any(waits) {
             return;
@@ -56,7 +57,9 @@ impl Home {
         let mut due: Vec<(Reverse<Priority>, AppUid)> = self
             .apps
             .iter()
-            .filter(|(_, app)| !app.deleting && app.bidding.is_none() && self.due(app, now).next().is_some())
+            .filter(|(_, app)| {
+                !app.deleting && app.bidding.is_none() && self.due_replicas(app, now).next().is_some()
+            })
             .map(|(uid, app)| (Reverse(app.priority()), *uid))
             .collect();
         due.sort_unstable();
@@ -91,8 +94,8 @@ impl Home {
         let Some(app) = self.apps.get(&uid) else { return };
         let (mut wanted, mut early) = (Vec::new(), Vec::new());
         // A lead does not answer larger requests.
-        for key in self.due(app, now).take(REPLICAS_PER_APP_MAX as usize) {
-            match self.too_early(now, app, key) {
+        for key in self.due_replicas(app, now).take(REPLICAS_PER_APP_MAX as usize) {
+            match self.wait_reason(now, app, key) {
                 Some(why) => early.push((key.clone(), why)),
                 None => wanted.push(key.clone()),
             }
@@ -135,7 +138,7 @@ impl Home {
         let Some(app) = self.apps.get(&uid) else { return };
         for facts in bidders {
             let demands = if asks_all {
-                self.call(app, uid, &keys, &facts, out)
+                self.roll_call_demands(app, uid, &keys, &facts, out)
             } else {
                 self.demands_of(app, uid, &keys, &facts)
             };
@@ -146,24 +149,28 @@ impl Home {
     }
 
     /// Returns the reason why bids cannot be requested for a replica yet, if any.
-    fn too_early(&self, now: BootTime, app: &App, key: &(ServiceName, u32)) -> Option<String> {
+    fn wait_reason(&self, now: BootTime, app: &App, key: &(ServiceName, u32)) -> Option<String> {
         let is_reachable = |name: &ClusterName| self.clusters.get(name).is_some_and(|facts| facts.reachable);
         if let Some(pin) = app.pin(key).filter(|pin| !is_reachable(&pin.cluster)) {
             return Some(format!("its cluster {} cannot be reached", pin.cluster));
         }
-        match app.awaits(&key.0) {
+        match app.unplaced_leader(&key.0) {
             Some(leader) => Some(format!("waits for {leader}, which it follows, to have a node")),
-            None => self.awaits_cluster(now, app, key, is_reachable),
+            None => self.roll_call_wait_reason(now, app, key, is_reachable),
         }
     }
 
     /// Returns the replicas that now need a cluster, or need to move to another one.
-    fn due<'a>(&'a self, app: &'a App, now: BootTime) -> impl Iterator<Item = &'a (ServiceName, u32)> {
+    fn due_replicas<'a>(
+        &'a self,
+        app: &'a App,
+        now: BootTime,
+    ) -> impl Iterator<Item = &'a (ServiceName, u32)> {
         app.replicas
             .iter()
             .filter(move |(key, replica)| {
                 replica.next_try <= now
-                    && !app.is_in_doubt()
+                    && !app.is_awaiting_keepers()
                     && app.wants(&key.0, key.1)
                     && (replica.mandate.is_none() || self.wants_to_migrate(app, key))
                     && !app.has_finished(&key.0, key.1)
@@ -239,7 +246,7 @@ impl Home {
         let ripe: Vec<AppUid> = self
             .apps
             .range(scope)
-            .filter(|(_, app)| app.bidding.as_ref().is_some_and(|bidding| bidding.is_ripe(now)))
+            .filter(|(_, app)| app.bidding.as_ref().is_some_and(|bidding| bidding.is_complete(now)))
             .map(|(uid, _)| *uid)
             .collect();
         for uid in ripe {
@@ -278,30 +285,30 @@ impl Home {
         let ends_roll_call =
             app.asks_all(now, key) && self.veto(now, app, &demand.replica, bidding).is_none();
         match chosen {
-            Some(_) => self.settle_uplinks(key, uid),
+            Some(_) => self.clear_uplink_requests(key, uid),
             None => self.ask_for_uplinks(key, uid),
         }
         let Some(app) = self.apps.get_mut(&uid) else { return };
         let Some(entry) = app.replicas.get_mut(key) else { return };
-        entry.called |= ends_roll_call;
+        entry.roll_call_done |= ends_roll_call;
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
-            let found = obstacles(&decision.ranking, &demand.replica, bidding);
-            let reason = feasibility::sentence(&demand.resources, &found);
+            let found = filter_reasons(&decision.ranking, &demand.replica, bidding);
+            let reason = feasibility::explain(&demand.resources, &found);
             entry.pause = Micros(entry.pause.0 * 2).clamp(RETRY_FIRST, RETRY);
             entry.next_try = now + entry.pause;
             // Compare only the kinds of reasons, so that changing ages and amounts cause no new event.
-            let kinds = feasibility::kinds(&found);
+            let kinds = feasibility::reason_kinds(&found);
             entry.waiting = Some(reason.clone());
-            if entry.told_waiting.as_ref() != Some(&kinds) {
-                entry.told_waiting = Some(kinds);
+            if entry.reported_waiting.as_ref() != Some(&kinds) {
+                entry.reported_waiting = Some(kinds);
                 out.push(HomeOutput::Decided(Box::new(decision)));
-                let told = if holder.is_some() { HomeNote::Stays } else { HomeNote::Unplaceable };
+                let told = if holder.is_some() { HomeNote::CannotMigrate } else { HomeNote::Unplaceable };
                 out.push(HomeOutput::Note(told(demand.replica, reason)));
             }
             return;
         };
         entry.waiting = None;
-        entry.told_waiting = None;
+        entry.reported_waiting = None;
         entry.pause = Micros(0);
         out.push(HomeOutput::Decided(Box::new(decision)));
         if let Some(mandate) = holder {
@@ -319,7 +326,7 @@ impl Home {
     fn veto(&self, now: BootTime, app: &App, replica: &ReplicaId, bidding: &Bidding) -> Option<String> {
         let key = (replica.service.clone(), replica.index);
         let has_answered = |name: &ClusterName| bidding.is_plan() || bidding.answers.contains_key(name);
-        app.veto(now, replica, bidding).or_else(|| self.awaits_cluster(now, app, &key, has_answered))
+        app.veto(now, replica, bidding).or_else(|| self.roll_call_wait_reason(now, app, &key, has_answered))
     }
 
     pub(super) fn sites(
@@ -332,7 +339,7 @@ impl Home {
         bidding: &Bidding,
     ) -> Vec<Site> {
         let declined = app.replicas.get(key).map(|r| &r.declined);
-        let together = app.together(&key.0, bidding);
+        let together = app.colocation_cluster(&key.0, bidding);
         let veto = self.veto(now, app, replica, bidding);
         let candidates = match app.pin(key) {
             Some(pin) => self.clusters.range::<ClusterName, _>(&pin.cluster..=&pin.cluster),
@@ -348,7 +355,7 @@ impl Home {
                 let missing =
                     service.cluster_selector.iter().find(|(key, value)| facts.labels.get(key) != Some(value));
                 let holds = app.replicas.get(key).and_then(|r| r.mandate.as_ref());
-                let other = |text: &str| Some(Obstacle::Other(text.to_owned()));
+                let other = |text: &str| Some(FilterReason::Other(text.to_owned()));
                 let barred = match (facts.reachable, missing, pause, line) {
                     _ if self.drained.contains(&facts.name) => other("cluster is being drained"),
                     _ if app
@@ -369,9 +376,9 @@ impl Home {
                     (.., Some(BidLine { answer: Err(why), .. })) => other(why),
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
-                let barred = veto.clone().map(Obstacle::Other).or(barred);
-                let barred =
-                    barred.or_else(|| self.cluster_obstacle(app, key, service, facts, bidding.is_plan()));
+                let barred = veto.clone().map(FilterReason::Other).or(barred);
+                let barred = barred
+                    .or_else(|| self.cluster_filter_reason(app, key, service, facts, bidding.is_plan()));
                 Site {
                     name: facts.name.to_string(),
                     id: facts.lead,
@@ -439,7 +446,7 @@ impl Home {
     ) -> impl Iterator<Item = Partner> + 'a {
         let expected = move |channel: &'a ChannelSpec| {
             let (other, there) = (channel.other_end(service)?, together?);
-            let waits = channel.assured && app.holders(other).next().is_none();
+            let waits = channel.assured && app.mandates_of(other).next().is_none();
             waits.then(|| Partner {
                 delay: self.delay_between(facts, there),
                 limit: channel.delay_max,
@@ -498,34 +505,35 @@ impl Home {
             token: None,
             // Bids are made without forecasts.
             model: None,
-            intents: intents_told(&app.spec.context, &rules.unwrap_or_default()),
+            intents: describe_intents(&app.spec.context, &rules.unwrap_or_default()),
         }
     }
 }
 
 /// Returns the score weights for an application's choice of cluster.
-pub(super) fn weighing(app: &App) -> Weighing {
+pub(super) fn weighing(app: &App) -> ScoreWeights {
     let context = &app.spec.context;
-    Weighing { profile: context.profile, apart: context.demands.apart == Apart::Clusters }
+    ScoreWeights { profile: context.profile, apart: context.demands.apart == SpreadPreference::Clusters }
 }
 
 /// Returns the filter reasons for a replica: per node if a cluster's bid lists them, otherwise per cluster.
-pub(super) fn obstacles(
+pub(super) fn filter_reasons(
     ranking: &Ranking,
     replica: &ReplicaId,
     bidding: &Bidding,
-) -> Vec<(String, Obstacle)> {
+) -> Vec<(String, FilterReason)> {
     let mut found = Vec::new();
     for candidate in &ranking.candidates {
-        let Some(obstacle) = &candidate.obstacle else { continue };
+        let Some(obstacle) = &candidate.filter_reason else { continue };
         let line = ClusterName::new(candidate.name.clone())
             .ok()
             .and_then(|name| bidding.answers.get(&name))
             .and_then(|lines| lines.iter().find(|line| line.replica == *replica));
         match line {
-            Some(BidLine { answer: Err(_), obstacles, .. }) if !obstacles.is_empty() => {
-                let named =
-                    |(node, why): &(NodeName, Obstacle)| (format!("{}/{node}", candidate.name), why.clone());
+            Some(BidLine { answer: Err(_), filter_reasons: obstacles, .. }) if !obstacles.is_empty() => {
+                let named = |(node, why): &(NodeName, FilterReason)| {
+                    (format!("{}/{node}", candidate.name), why.clone())
+                };
                 found.extend(obstacles.iter().map(named));
             }
             _ => found.push((format!("cluster {}", candidate.name), obstacle.clone())),

@@ -10,7 +10,7 @@ use codeco_protocol::ids::ClusterName;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Home, HomeNote, HomeOutput};
-use crate::brake::{BRAKE_WINDOW, Brake, BrakeChange, Missing, Pace};
+use crate::brake::{BRAKE_WINDOW, Brake, BrakeChange, Missing, StepLimiter};
 
 /// Time for which enough clusters must be reachable again before the brake releases.
 const SETTLE: Micros = Micros::from_secs(5);
@@ -24,19 +24,19 @@ pub(super) struct HomeBrake {
     /// Clusters that fell silent long before the latest one. They are not counted as part of the same outage.
     long_gone: BTreeSet<ClusterName>,
     /// Clusters that an operator has excluded from the count until they are reachable again.
-    counted_out: BTreeSet<ClusterName>,
+    excluded: BTreeSet<ClusterName>,
     /// Rate limit for steps caused by a cluster's silence, its return, or scaling down.
-    pub(super) pace: Pace,
+    pub(super) rate_limit: StepLimiter,
 }
 
 impl Home {
-    fn is_heard(&self, cluster: &ClusterName) -> bool {
+    fn is_reachable(&self, cluster: &ClusterName) -> bool {
         self.clusters.get(cluster).is_some_and(|facts| facts.reachable)
     }
 
     /// Updates the brake. Of the clusters in `due`, which have been silent too long, returns those that may
     /// be treated as lost now.
-    pub(super) fn look_at_brake(
+    pub(super) fn update_brake(
         &mut self,
         now: BootTime,
         due: BTreeSet<ClusterName>,
@@ -45,10 +45,10 @@ impl Home {
         let heard: BTreeSet<ClusterName> = self
             .clusters
             .keys()
-            .filter(|name| self.is_heard(name) && !due.contains(*name))
+            .filter(|name| self.is_reachable(name) && !due.contains(*name))
             .cloned()
             .collect();
-        let HomeBrake { brake, silent, long_gone, counted_out, .. } = &mut self.brake;
+        let HomeBrake { brake, silent, long_gone, excluded: counted_out, .. } = &mut self.brake;
         let known: BTreeSet<&ClusterName> = self.clusters.keys().chain(self.contacts.keys()).collect();
         silent.retain(|name, _| known.contains(name) && !heard.contains(name));
         long_gone.retain(|name| !heard.contains(name));
@@ -65,9 +65,9 @@ impl Home {
         let counted = || known.iter().filter(is_counted);
         let missing = Missing {
             silent: counted().filter(|name| !heard.contains(**name)).count(),
-            of: counted().count(),
+            total: counted().count(),
         };
-        match brake.look(now, missing, !due.is_empty(), SETTLE) {
+        match brake.update(now, missing, !due.is_empty(), SETTLE) {
             Some(BrakeChange::Engaged) => out.push(HomeOutput::Note(HomeNote::BrakeEngaged(missing))),
             Some(BrakeChange::Released) => out.push(HomeOutput::Note(HomeNote::BrakeReleased)),
             None => {}
@@ -80,11 +80,11 @@ impl Home {
     /// move as their applications allow. Returns `false` if the brake is not holding back that cluster.
     pub fn release_brake(&mut self, now: BootTime, cluster: &ClusterName, out: &mut Vec<HomeOutput>) -> bool {
         let known = self.clusters.contains_key(cluster) || self.contacts.contains_key(cluster);
-        if !self.is_braked() || !known || self.is_heard(cluster) {
+        if !self.is_braked() || !known || self.is_reachable(cluster) {
             return false;
         }
-        self.brake.counted_out.insert(cluster.clone());
-        self.work(now, out);
+        self.brake.excluded.insert(cluster.clone());
+        self.run_full_pass(now, out);
         true
     }
 

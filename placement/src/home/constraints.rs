@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::{PlaceRules, Priority, REGION_LABEL};
 use codeco_protocol::ids::{ClusterName, ServiceName};
-use codeco_protocol::messages::{BidLine, Obstacle};
+use codeco_protocol::messages::{BidLine, FilterReason};
 use codeco_protocol::taints::tolerations_of;
 use codeco_protocol::units::{BitsPerSecond, BootTime, MilliWatts};
 use codeco_protocol::workload::ChannelSpec;
@@ -35,7 +35,7 @@ type Key = (ServiceName, u32);
 
 impl App {
     /// Returns the replicas of `service` that have a mandate (real or planned), each with its mandate.
-    pub(super) fn holders<'a>(
+    pub(super) fn mandates_of<'a>(
         &'a self,
         service: &'a ServiceName,
     ) -> impl Iterator<Item = (&'a Key, &'a HomeMandate)> {
@@ -55,7 +55,7 @@ impl App {
         also: Option<(&ServiceName, &ClusterName)>,
     ) -> BitsPerSecond {
         let leaves = |other: &ServiceName| {
-            self.holders(other)
+            self.mandates_of(other)
                 .any(|(key, held)| held.cluster != *cluster && !self.will_follow(service, key, held))
                 || also.is_some_and(|(name, there)| name == other && there != cluster)
         };
@@ -64,7 +64,7 @@ impl App {
             .channels
             .iter()
             .filter(|channel| channel.other_end(service).is_some_and(&leaves))
-            .filter_map(ChannelSpec::reserves)
+            .filter_map(ChannelSpec::reserved_bandwidth)
             .sum()
     }
 
@@ -81,7 +81,7 @@ impl App {
         let services = self.spec.services.iter();
         services
             .filter(|s| self.leaders(s).next().is_some())
-            .filter(|s| self.holders(&s.name).any(|(key, held)| self.will_follow(leader, key, held)))
+            .filter(|s| self.mandates_of(&s.name).any(|(key, held)| self.will_follow(leader, key, held)))
             .map(|s| s.name.clone())
             .collect()
     }
@@ -97,15 +97,15 @@ impl App {
     }
 
     /// Returns the first service that `service` follows and that has no node yet.
-    pub(super) fn awaits(&self, service: &ServiceName) -> Option<&ServiceName> {
+    pub(super) fn unplaced_leader(&self, service: &ServiceName) -> Option<&ServiceName> {
         let service = self.spec.services.iter().find(|s| s.name == *service)?;
-        let placed = |of: &&ServiceSpec| self.holders(&of.name).any(|(_, held)| held.accepted.is_some());
+        let placed = |of: &&ServiceSpec| self.mandates_of(&of.name).any(|(_, held)| held.accepted.is_some());
         self.leaders(service).find(|of| self.wanted(of).next().is_some() && !placed(of)).map(|of| &of.name)
     }
 
     /// Returns the preferred cluster for all services connected to `service` by ASSURED channels: the one
     /// with most of their copies, or else the one with the lowest total bid for all of them.
-    pub(super) fn together(&self, service: &ServiceName, bidding: &Bidding) -> Option<ClusterName> {
+    pub(super) fn colocation_cluster(&self, service: &ServiceName, bidding: &Bidding) -> Option<ClusterName> {
         let assured: Vec<&ChannelSpec> = self.spec.context.channels.iter().filter(|c| c.assured).collect();
         let mut group = vec![service];
         let mut next = 0;
@@ -119,7 +119,7 @@ impl App {
             return None;
         }
         let mut there = BTreeMap::<&ClusterName, u32>::new();
-        for (_, held) in group.iter().flat_map(|of| self.holders(of)) {
+        for (_, held) in group.iter().flat_map(|of| self.mandates_of(of)) {
             *there.entry(&held.cluster).or_default() += 1;
         }
         if let Some((cluster, _)) = there.into_iter().max_by_key(|(name, copies)| (*copies, Reverse(*name))) {
@@ -168,7 +168,7 @@ impl Home {
         if service.spread.per_zone.is_none() {
             return Vec::new();
         }
-        for (_, held) in app.holders(&service.name).filter(|(_, held)| held.cluster != *here) {
+        for (_, held) in app.mandates_of(&service.name).filter(|(_, held)| held.cluster != *here) {
             let node = held.accepted.as_ref().map(|(_, node, _)| node);
             let traits = self.clusters.get(&held.cluster).map(|facts| &facts.traits);
             let zone =
@@ -202,34 +202,34 @@ impl Home {
 
     /// Returns a reason that rules out a whole cluster. If `planning`, bandwidth that could be reserved
     /// counts as reserved.
-    pub(super) fn cluster_obstacle(
+    pub(super) fn cluster_filter_reason(
         &self,
         app: &App,
         key: &Key,
         service: &ServiceSpec,
         facts: &ClusterFacts,
         planning: bool,
-    ) -> Option<Obstacle> {
+    ) -> Option<FilterReason> {
         if let Some(most) = service.spread.per_cluster {
             let there =
-                app.holders(&key.0).filter(|(k, held)| *k != key && held.cluster == facts.name).count();
+                app.mandates_of(&key.0).filter(|(k, held)| *k != key && held.cluster == facts.name).count();
             let there = u32::try_from(there).unwrap_or(u32::MAX);
             if there >= most {
-                return Some(Obstacle::Spread { place: "cluster".into(), there, most });
+                return Some(FilterReason::Spread { place: "cluster".into(), present: there, max: most });
             }
         }
-        self.uplink_obstacle(app, key, facts, planning).map(|(obstacle, _)| obstacle)
+        self.uplink_filter_reason(app, key, facts, planning).map(|(obstacle, _)| obstacle)
     }
 
     /// Returns the uplink shortage that keeps a replica out of a cluster, and `true` if a reservation could
     /// fix it.
-    fn uplink_obstacle(
+    fn uplink_filter_reason(
         &self,
         app: &App,
         key: &Key,
         facts: &ClusterFacts,
         planning: bool,
-    ) -> Option<(Obstacle, bool)> {
+    ) -> Option<(FilterReason, bool)> {
         let need = app.uplink_need(&key.0, &facts.name, None);
         if need.0 == 0 {
             return None;
@@ -237,14 +237,16 @@ impl Home {
         let lacks = |of: &ClusterFacts, wanted: BitsPerSecond, extra: BitsPerSecond| {
             let free = of.traits.uplink_free();
             let link = format!("uplink of {}", of.name);
-            free.is_none_or(|free| extra > free).then_some(Obstacle::Link { link, wanted, free })
+            free.is_none_or(|free| extra > free).then_some(FilterReason::Link { link, wanted, free })
         };
         if let Some(obstacle) = lacks(facts, need, need) {
             return Some((obstacle, false));
         }
-        for channel in app.spec.context.channels.iter().filter(|channel| channel.reserves().is_some()) {
+        for channel in
+            app.spec.context.channels.iter().filter(|channel| channel.reserved_bandwidth().is_some())
+        {
             let Some(other) = channel.other_end(&key.0) else { continue };
-            for (at, held) in app.holders(other).filter(|(_, held)| held.cluster != facts.name) {
+            for (at, held) in app.mandates_of(other).filter(|(_, held)| held.cluster != facts.name) {
                 let wanted = app.uplink_need(&at.0, &held.cluster, Some((&key.0, &facts.name)));
                 let extra = wanted.saturating_sub(held.uplink.granted);
                 if extra.0 == 0 {
@@ -259,7 +261,7 @@ impl Home {
                         "channel {} is ASSURED: {extra} for {}-{} is yet to be reserved on the uplink of {}",
                         channel.name, at.0, at.1, held.cluster
                     );
-                    return Some((Obstacle::Other(text), true));
+                    return Some((FilterReason::Other(text), true));
                 }
             }
         }
@@ -272,13 +274,16 @@ impl Home {
         let Some(app) = self.apps.get(&uid) else { return };
         let mut asks = Vec::new();
         for facts in self.clusters.values().filter(|facts| facts.reachable) {
-            let askable = self.uplink_obstacle(app, key, facts, false).is_some_and(|(_, askable)| askable);
+            let askable =
+                self.uplink_filter_reason(app, key, facts, false).is_some_and(|(_, askable)| askable);
             if !askable {
                 continue;
             }
-            for channel in app.spec.context.channels.iter().filter(|channel| channel.reserves().is_some()) {
+            for channel in
+                app.spec.context.channels.iter().filter(|channel| channel.reserved_bandwidth().is_some())
+            {
                 let Some(other) = channel.other_end(&key.0) else { continue };
-                for (at, held) in app.holders(other).filter(|(_, held)| held.cluster != facts.name) {
+                for (at, held) in app.mandates_of(other).filter(|(_, held)| held.cluster != facts.name) {
                     let wanted = app.uplink_need(&at.0, &held.cluster, Some((&key.0, &facts.name)));
                     asks.push((at.clone(), wanted));
                 }
@@ -296,7 +301,7 @@ impl Home {
 
     /// Called when a replica is placed. Clears the extra uplink requests made for it, leaving only its
     /// channels' actual needs.
-    pub(super) fn settle_uplinks(&mut self, key: &Key, uid: codeco_protocol::ids::AppUid) {
+    pub(super) fn clear_uplink_requests(&mut self, key: &Key, uid: codeco_protocol::ids::AppUid) {
         let Some(app) = self.apps.get_mut(&uid) else { return };
         let others: Vec<ServiceName> = app
             .spec
@@ -327,7 +332,7 @@ impl Home {
             let known = partner.delay.filter(|delay| outdated || !delay.estimated);
             limit.is_some_and(|limit| known.is_some_and(|delay| delay.one_way > limit))
         });
-        lacks || far || self.uplink_obstacle(app, key, facts, false).is_some()
+        lacks || far || self.uplink_filter_reason(app, key, facts, false).is_some()
     }
 }
 

@@ -30,7 +30,7 @@ impl Home {
     ) {
         let contact =
             self.contacts.entry(cluster.clone()).or_insert_with(|| HomeContact::assumed(now, ALLOWANCE));
-        contact.answered(now, allowance);
+        contact.on_answer_sent(now, allowance);
         let mut lost: Vec<_> = self.written_off.of(cluster).collect();
         for (uid, app) in &self.apps {
             for ((service, index), replica) in &app.replicas {
@@ -61,7 +61,7 @@ impl Home {
     /// elsewhere.
     pub(super) fn declare_lost(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut records = Vec::new();
-        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_in_doubt()) {
+        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers()) {
             for ((service, index), replica) in &app.replicas {
                 let Some(held) = &replica.mandate else { continue };
                 let Some(limit) = held.limit else { continue };
@@ -87,19 +87,19 @@ impl Home {
             }
         }
         let due = records.iter().map(|(.., cluster, _)| cluster.clone()).collect();
-        let lost = self.look_at_brake(now, due, out);
+        let lost = self.update_brake(now, due, out);
         for (replica, mandate, cluster, fenced) in records {
             if !lost.contains(&cluster) {
                 continue;
             }
-            if !self.brake.pace.step(now) {
+            if !self.brake.rate_limit.try_step(now) {
                 break;
             }
-            self.lose(now, replica, mandate, cluster, fenced, out);
+            self.mark_lost(now, replica, mandate, cluster, fenced, out);
         }
     }
 
-    fn lose(
+    fn mark_lost(
         &mut self,
         now: BootTime,
         replica: ReplicaId,
@@ -113,7 +113,7 @@ impl Home {
         self.record(HomeRecord::Lost { replica: replica.clone(), mandate, recalled }, out);
         if let Some(entry) = self.replica_mut(&replica) {
             entry.next_try = now;
-            entry.told_waiting = None;
+            entry.reported_waiting = None;
             entry.waiting = Some(format!("cluster {cluster} has been silent for too long"));
         }
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));
@@ -121,7 +121,7 @@ impl Home {
 
     /// Called before `next` becomes the specification. A copy started without a lease does not stop on
     /// silence, so a service that changes to `fence` has no `lostAfter` until its cluster runs it as fenced.
-    pub(super) fn unbound_the_unleased(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
+    pub(super) fn suspend_lost_after(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.apps.get(&uid) else { return };
         let mut records = Vec::new();
         for ((service, index), entry) in &app.replicas {
@@ -192,9 +192,9 @@ impl Home {
         let count = found.len() + unleased.len();
         unleased.into_iter().for_each(|record| self.record(record, out));
         for (replica, mandate, fenced) in found {
-            self.lose(now, replica, mandate, cluster.clone(), fenced, out);
+            self.mark_lost(now, replica, mandate, cluster.clone(), fenced, out);
         }
-        self.work(now, out);
+        self.run_full_pass(now, out);
         count
     }
 
@@ -207,13 +207,13 @@ impl Home {
                 let rule = app.spec.services.iter().find(|s| s.name == *service).map(|s| s.on_reconnect);
                 let Some(rule) = rule.filter(|_| app.wants(service, *index)) else { continue };
                 let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
-                if let Some((keep, drop)) = self.judge(now, replica, rule) {
+                if let Some((keep, drop)) = self.choose_survivor(now, replica, rule) {
                     decided.push((id, keep, drop));
                 }
             }
         }
         for (replica, (keep, kept), (drop, dropped)) in decided {
-            if keep != drop && !self.brake.pace.step(now) {
+            if keep != drop && !self.brake.rate_limit.try_step(now) {
                 break;
             }
             self.record(HomeRecord::Reconciled { replica: replica.clone(), keep }, out);
@@ -225,7 +225,7 @@ impl Home {
 
     /// Returns the copy that stays and the copy that goes, or `None` until the one that stays is serving.
     #[allow(clippy::type_complexity)]
-    fn judge(
+    fn choose_survivor(
         &self,
         now: BootTime,
         replica: &HomeReplica,
@@ -248,7 +248,7 @@ impl Home {
             OnReconnect::KeepNewest => false,
             // An original that was placed again during the partition (its token changed) has lost its head
             // start.
-            OnReconnect::LongestRunning => original.before.is_none_or(|before| before == *token),
+            OnReconnect::LongestRunning => original.token_before_loss.is_none_or(|before| before == *token),
             OnReconnect::BestScore => {
                 let share = |held: &HomeMandate| {
                     self.clusters.get(&held.cluster).map(super::ClusterFacts::free_share)
@@ -257,7 +257,7 @@ impl Home {
             }
         };
         let (winner, loser) = if original_stays { (original, present) } else { (present, original) };
-        self.serves(winner).then(|| (name(winner), name(loser)))
+        self.is_serving(winner).then(|| (name(winner), name(loser)))
     }
 }
 

@@ -32,7 +32,7 @@ impl History {
 
     pub(super) fn records(&self, app: AppUid) -> impl Iterator<Item = HomeRecord> {
         let versions = self.0.get(&app).into_iter().flatten().cloned();
-        versions.map(move |(generation, manifest)| HomeRecord::Earlier { app, generation, manifest })
+        versions.map(move |(generation, manifest)| HomeRecord::EarlierManifest { app, generation, manifest })
     }
 }
 

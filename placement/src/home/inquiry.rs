@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use codeco_protocol::ids::{AppUid, MemberId};
-use codeco_protocol::messages::{ControlMessage, CopyAnswer};
+use codeco_protocol::messages::{BackupAnswer, ControlMessage};
 use codeco_protocol::token::{Epoch, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire::{self, Opaque};
@@ -31,12 +31,12 @@ impl App {
     /// Returns `true` while the application's keepers are being asked; no decisions are made about it
     /// meanwhile.
     #[must_use]
-    pub fn is_in_doubt(&self) -> bool {
+    pub fn is_awaiting_keepers(&self) -> bool {
         self.inquiry.is_some() && !self.retired
     }
 
     pub(super) fn begin_inquiry(&mut self) {
-        let asks = !self.given_to.is_empty() && !self.deleting && Rule::HomeAsksKeepers.holds();
+        let asks = !self.given_to.is_empty() && !self.deleting && Rule::HomeAsksKeepers.is_enabled();
         self.inquiry = asks.then(|| Inquiry { awaited: self.given_to.clone(), until: None });
     }
 
@@ -73,9 +73,11 @@ impl App {
                     && own.finished < theirs.finished)
                 || own_wanted.is_some_and(|held| held.id.0 < theirs.next_mandate && !wanted(held.id))
         };
-        let gist = |app: &App| (app.deleting, app.epoch, app.generation);
-        gist(self) < gist(other)
-            || (gist(self) == gist(other) && !self.deleting && other.replicas.iter().any(replica_is_behind))
+        let progress = |app: &App| (app.deleting, app.epoch, app.generation);
+        progress(self) < progress(other)
+            || (progress(self) == progress(other)
+                && !self.deleting
+                && other.replicas.iter().any(replica_is_behind))
     }
 }
 
@@ -83,7 +85,7 @@ impl Home {
     /// Resends unanswered requests to keepers, and ends inquiries that have timed out.
     pub(super) fn inquire(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let connected = self.clusters.values().any(|facts| facts.reachable);
-        let is_due = now >= self.asks_at;
+        let is_due = now >= self.next_inquiry;
         let mut questions = Vec::new();
         for (uid, app) in &mut self.apps {
             app.roll_call_since = app.roll_call_since.or(connected.then_some(now));
@@ -98,12 +100,12 @@ impl Home {
         if !is_due {
             return;
         }
-        for (uid, holders) in &self.watching.others.keep {
+        for (uid, holders) in &self.peers.others.holders {
             let missed = holders.iter().filter(|(_, epoch)| self.has_forgotten(*uid, *epoch));
             questions.extend(missed.map(|(member, _)| (*member, *uid)));
         }
         for (to, app) in questions.into_iter().filter(|(to, _)| self.keepers.contains(to)) {
-            self.asks_at = now + self.config.resend;
+            self.next_inquiry = now + self.config.resend;
             out.push(HomeOutput::Send { to, message: ControlMessage::AskCopy { app } });
         }
     }
@@ -114,26 +116,26 @@ impl Home {
     pub fn has_forgotten(&self, app: AppUid, epoch: Epoch) -> bool {
         epoch.owner == self.config.id
             && !self.apps.contains_key(&app)
-            && !self.copies.contains_key(&app)
+            && !self.backups.contains_key(&app)
             && self.apps.len() < APPS_MAX
-            && self.tombstones.rules_out(app, epoch)
+            && self.tombstones.rules_out_deletion(app, epoch)
     }
 
     /// Answers a home's inquiry as a keeper. A backup is sent only to its own home.
     pub(super) fn answer_inquiry(&self, from: MemberId, app: AppUid, out: &mut Vec<HomeOutput>) {
-        let answer = match (self.copies.get(&app), self.tombstones.of(app)) {
-            (Some(copy), _) if copy.epoch.owner == from => CopyAnswer::Kept(copy.records.clone()),
-            (None, Some(epoch)) if !self.apps.contains_key(&app) => CopyAnswer::Deleted(epoch),
-            _ => CopyAnswer::Unknown,
+        let answer = match (self.backups.get(&app), self.tombstones.of(app)) {
+            (Some(copy), _) if copy.epoch.owner == from => BackupAnswer::Stored(copy.records.clone()),
+            (None, Some(epoch)) if !self.apps.contains_key(&app) => BackupAnswer::Deleted(epoch),
+            _ => BackupAnswer::Unknown,
         };
         out.push(HomeOutput::Send { to: from, message: ControlMessage::CopyIs { app, answer } });
     }
 
-    pub(super) fn hear_keeper(
+    pub(super) fn handle_keeper_answer(
         &mut self,
         from: MemberId,
         uid: AppUid,
-        answer: CopyAnswer,
+        answer: BackupAnswer,
         out: &mut Vec<HomeOutput>,
     ) {
         let own = self.apps.get(&uid);
@@ -142,8 +144,8 @@ impl Home {
             return;
         }
         match (answer, own) {
-            (CopyAnswer::Kept(records), _) => self.catch_up(uid, records, out),
-            (CopyAnswer::Deleted(epoch), Some(app)) if app.was_deleted_under(epoch) => {
+            (BackupAnswer::Stored(records), _) => self.catch_up(uid, records, out),
+            (BackupAnswer::Deleted(epoch), Some(app)) if app.was_deleted_under(epoch) => {
                 let name = app.spec.context.name.clone();
                 self.record(HomeRecord::Deleting { app: uid }, out);
                 out.push(HomeOutput::Note(HomeNote::CaughtUp(uid, name)));
@@ -179,7 +181,7 @@ impl Home {
     /// Records as keepers the members that report having a backup, and those that this home would have
     /// chosen.
     pub(super) fn note_likely_keepers(&mut self, app: AppUid, out: &mut Vec<HomeOutput>) {
-        let holders = self.watching.others.keep.get(&app).into_iter().flatten().map(|(member, _)| member);
+        let holders = self.peers.others.holders.get(&app).into_iter().flatten().map(|(member, _)| member);
         for member in holders.chain(self.keepers.iter().take(KEEPERS)).copied().collect::<BTreeSet<_>>() {
             self.record(HomeRecord::GivenTo { app, member }, out);
         }
@@ -188,7 +190,8 @@ impl Home {
     pub(super) fn replay_restored(&mut self, uid: AppUid, epoch: Epoch, records: &[u8]) {
         let Ok(AppRecords(records)) = wire::decode(records) else { return };
         let Some(mut app) = Home::app_of(uid, &records, &[]) else { return };
-        (app.kept.revision, app.kept.specified) = (self.config.first_revision, self.config.first_revision);
+        (app.backup.revision, app.backup.spec_revision) =
+            (self.config.first_revision, self.config.first_revision);
         if let Some(before) = self.apps.remove(&uid) {
             (app.given_to, app.inquiry, app.taken_over) =
                 (before.given_to, before.inquiry, before.taken_over);
@@ -196,7 +199,7 @@ impl Home {
         if app.epoch != epoch {
             (app.former, app.taken_over, app.epoch) = (Some(app.epoch.owner), true, epoch);
         }
-        self.copies.remove(&uid);
+        self.backups.remove(&uid);
         self.apps.insert(uid, app);
     }
 }

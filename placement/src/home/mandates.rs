@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId};
-use codeco_protocol::messages::{ControlMessage, Leaving, NAME_TAKEN, RunPhase};
+use codeco_protocol::messages::{ControlMessage, DrainOutlook, NAME_TAKEN, RunPhase};
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 
@@ -19,19 +19,19 @@ const ASK_SOON: Micros = Micros::from_secs(1);
 
 /// A lead's report on a copy.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Answer {
+pub(super) struct AcceptedReport {
     pub(super) accepted: (u64, NodeName, Token),
     pub(super) run: RunPhase,
-    pub(super) leaving: Leaving,
+    pub(super) leaving: DrainOutlook,
     /// Position of the report in the leads' order: the term, and the sequence number within it.
-    pub(super) told: (Term, u64),
+    pub(super) order: (Term, u64),
     pub(super) uplink: BitsPerSecond,
 }
 
 impl Home {
     /// Updates the known clusters. A cluster that is reachable again or has a new lead is asked about its
     /// copies at once, because its reports in the meantime were lost.
-    pub(super) fn see_clusters(&mut self, now: BootTime, list: Vec<ClusterFacts>) {
+    pub(super) fn handle_clusters(&mut self, now: BootTime, list: Vec<ClusterFacts>) {
         let before = std::mem::take(&mut self.clusters);
         self.clusters = list.into_iter().map(|facts| (facts.name.clone(), facts)).collect();
         let is_back = |facts: &&ClusterFacts| {
@@ -55,7 +55,7 @@ impl Home {
     pub(super) fn repeat_offers(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
         let soonest = now + Micros(self.config.resend.0 / 6);
-        for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.is_in_doubt()) {
+        for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.is_awaiting_keepers()) {
             for ((service, index), replica) in &app.replicas {
                 for held in replica.mandate.iter().chain(&replica.lost) {
                     let answered = held.accepted.is_some();
@@ -63,7 +63,7 @@ impl Home {
                         continue;
                     }
                     if held.next_send > now {
-                        self.looks_at = self.looks_at.min(held.next_send.max(soonest));
+                        self.next_full_pass = self.next_full_pass.min(held.next_send.max(soonest));
                         continue;
                     }
                     due.push((ReplicaId { app: *uid, service: service.clone(), index: *index }, held.id));
@@ -71,11 +71,11 @@ impl Home {
             }
         }
         for (replica, mandate) in due {
-            self.send_for(now, &replica, mandate, out);
+            self.send_offer_or_recall(now, &replica, mandate, out);
         }
     }
 
-    fn send_for(
+    fn send_offer_or_recall(
         &mut self,
         now: BootTime,
         replica: &ReplicaId,
@@ -108,18 +108,19 @@ impl Home {
             .is_some_and(|r| r.lost.iter().any(|l| l.id == mandate));
         // Only the current mandate's copy may be replaced; the offer for a lost mandate just asks for its
         // state.
-        let (replace, replaces) = if lost { Default::default() } else { self.allowance(replica) };
+        let (replace, replaces) = if lost { Default::default() } else { self.replace_permission(replica) };
         let mut spec = service.spec.clone();
         let node =
-            app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.place().1);
+            app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
         spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
-        spec.name_receivers(&service.name, &app.spec.context.channels);
-        if let Some((with, left)) = app.replica(&replica.service, replica.index).and_then(|r| r.left.clone())
+        spec.add_receiver_variables(&service.name, &app.spec.context.channels);
+        if let Some((with, left)) =
+            app.replica(&replica.service, replica.index).and_then(|r| r.checkpoint.clone())
         {
             // The checkpoint is fresh only for the very next mandate: a copy may have run under one in
             // between.
             let fresh = left.fresh && mandate.0.checked_sub(1) == Some(with.0);
-            spec.hand_over(&Checkpoint { fresh, ..left });
+            spec.set_checkpoint(&Checkpoint { fresh, ..left });
         }
         let message = ControlMessage::Offer {
             term,
@@ -168,14 +169,14 @@ impl Home {
         cluster: &ClusterName,
         mandate: MandateId,
         replica: &ReplicaId,
-        answer: Answer,
+        answer: AcceptedReport,
         out: &mut Vec<HomeOutput>,
     ) {
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
-        if held.cluster != *cluster || held.told.is_some_and(|told| answer.told < told) {
+        if held.cluster != *cluster || held.report_order.is_some_and(|told| answer.order < told) {
             return;
         }
-        held.told = Some(answer.told);
+        held.report_order = Some(answer.order);
         let generation = answer.accepted.0;
         let awaited = held.rolling.is_some() || !is_available(answer.run);
         held.ask_again = now + if awaited { ASK_SOON } else { ASK_AGAIN };
@@ -187,8 +188,8 @@ impl Home {
             let note = |node: &NodeName| HomeNote::Accepted(replica.clone(), cluster.clone(), node.clone());
             out.extend(held.node().map(note).map(HomeOutput::Note));
         }
-        if held.rule.offered_to <= Some(answer.told.0) {
-            self.settle_bounds(replica, mandate, generation, out);
+        if held.rule.offered_to <= Some(answer.order.0) {
+            self.reset_bounds(replica, mandate, generation, out);
         }
         if answer.run == RunPhase::Finished {
             self.note_finished(replica, generation, out);
@@ -197,7 +198,7 @@ impl Home {
 
     /// Resets a mandate's `limit` and `grace` once its cluster runs the newest generation. Earlier offers
     /// then no longer apply: the lead and its successors use the current specification.
-    fn settle_bounds(
+    fn reset_bounds(
         &mut self,
         replica: &ReplicaId,
         mandate: MandateId,
@@ -237,15 +238,15 @@ impl Home {
             // replica is reassigned.
             let entry = self.replica_mut(replica).filter(|entry| entry.newest().is_none());
             if entry.is_some_and(|e| e.is_last(mandate) && e.last_cluster.as_ref() == Some(cluster)) {
-                self.keep_left(replica, mandate, left, out);
+                self.record_checkpoint(replica, mandate, left, out);
             }
             return;
         };
-        if held.cluster != *cluster || !held.rule.handed_back(term) {
+        if held.cluster != *cluster || !held.rule.on_handed_back(term) {
             return;
         }
         let recalled = held.recalling;
-        self.keep_left(replica, mandate, left, out);
+        self.record_checkpoint(replica, mandate, left, out);
         self.take_back(replica, mandate, out);
         let why = declined.unwrap_or_else(|| "returned".into());
         out.push(HomeOutput::Note(HomeNote::HandedBack(replica.clone(), cluster.clone(), why.clone())));
@@ -262,7 +263,7 @@ impl Home {
 
     /// Journals the checkpoint returned with a mandate, unless one from a later mandate is known: a lost
     /// cluster may return its mandate after a later holder did.
-    fn keep_left(
+    fn record_checkpoint(
         &mut self,
         replica: &ReplicaId,
         mandate: MandateId,
@@ -273,9 +274,12 @@ impl Home {
         // If the replica was reassigned in the meantime, it may already have run again.
         checkpoint.fresh &= entry.is_last(mandate);
         let left = (mandate, checkpoint);
-        if entry.left.as_ref().is_none_or(|known| known.0 <= mandate && *known != left) {
+        if entry.checkpoint.as_ref().is_none_or(|known| known.0 <= mandate && *known != left) {
             let (mandate, checkpoint) = left;
-            self.record(HomeRecord::Left { replica: replica.clone(), mandate, checkpoint }, out);
+            self.record(
+                HomeRecord::CheckpointReturned { replica: replica.clone(), mandate, checkpoint },
+                out,
+            );
         }
     }
 }

@@ -6,25 +6,25 @@
 
 mod adoption;
 mod apply;
+mod backups;
 mod bidding;
 mod brake;
 mod constraints;
 mod contact;
-mod copies;
-mod foreign;
 mod history;
 mod inquiry;
 mod jobs;
 mod mandates;
-mod names;
+mod name_conflicts;
 mod pins;
 mod plan;
 mod record;
 mod roll_call;
 mod rollout;
-mod strays;
 mod take_over;
 mod tombstones;
+mod unknown_mandates;
+mod validation;
 mod write_off;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,28 +37,28 @@ use codeco_protocol::demands::{ClusterTraits, SpreadLimits};
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ReplicaId, ServiceName,
 };
-use codeco_protocol::messages::{AppContext, ControlMessage, Leaving, RunPhase};
+use codeco_protocol::messages::{AppContext, ControlMessage, DrainOutlook, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::brake::Missing;
-use super::contact::{HomeContact, Patience};
+use super::contact::{ContactMargins, HomeContact};
 use super::decision::Decision;
 use super::mandate::MandateRule;
 use codeco_protocol::api::OnReconnect;
-use mandates::Answer;
-use strays::Holding;
+use mandates::AcceptedReport;
+use unknown_mandates::ReportedMandate;
 
-pub use adoption::{Adoptable, Others};
-pub use apply::{Applied, ApplyError, DeleteError};
+pub use adoption::{AdoptionPolicy, PeerOverview};
+pub use apply::{AppliedSpec, ApplyError, DeleteError};
+pub use backups::{AppBackup, AppRecords, KEEPERS, ReportedCopy};
 pub use constraints::UplinkShare;
-pub use copies::{AppRecords, Copy, Heard, KEEPERS};
 pub use inquiry::INQUIRY_MAX;
-pub use names::Claim;
-pub use pins::{NodeSeen, Pin};
-pub use plan::{PLANS_MAX, Plan, PlanAction, Planned};
+pub use name_conflicts::Claim;
+pub use pins::{Pin, ReportedNode};
+pub use plan::{PLANS_MAX, Plan, PlanAction, PlanEntry};
 pub use record::HomeRecord;
 pub use rollout::{Pick, Progress};
 pub use take_over::TakeOverError;
@@ -84,7 +84,7 @@ pub struct HomeConfig {
     /// First backup revision of this life. It exceeds those of earlier lives, provided the clock is right.
     pub first_revision: u64,
     /// Safety margins added to the time that a cluster may be silent.
-    pub patience: Patience,
+    pub patience: ContactMargins,
     /// True if founded clusters are journalled. Hubs need this because they issue the tokens that found a
     /// cluster.
     pub remembers_clusters: bool,
@@ -103,7 +103,7 @@ impl HomeConfig {
             seed,
             first_revision: 0,
             remembers_clusters: false,
-            patience: Patience { drift_ppm: 10_000, margin: Micros::from_secs(1) },
+            patience: ContactMargins { drift_ppm: 10_000, margin: Micros::from_secs(1) },
         }
     }
 }
@@ -186,7 +186,7 @@ pub enum HomeInput {
     /// The current view of the clusters.
     Clusters(Vec<ClusterFacts>),
     /// The current view of the nodes; needed only while [`Home::wants_nodes`] is true.
-    Nodes(Vec<NodeSeen>),
+    Nodes(Vec<ReportedNode>),
     /// A control message from a lead.
     Message {
         /// The sender, authenticated by its certificate.
@@ -199,9 +199,9 @@ pub enum HomeInput {
     /// Members that are available as keepers, in order of preference.
     Keepers(Vec<MemberId>),
     /// The current view of the other members.
-    Others(Others),
+    Peers(PeerOverview),
     /// A message about an application's backup, from any member.
-    Copy {
+    Backup {
         /// The sender, authenticated by its certificate.
         from: MemberId,
         /// The message.
@@ -247,7 +247,7 @@ pub enum HomeNote {
     /// No cluster can run a replica for now.
     Unplaceable(ReplicaId, String),
     /// A replica should leave its cluster, but no other cluster can run it for now.
-    Stays(ReplicaId, String),
+    CannotMigrate(ReplicaId, String),
     /// A cluster has been silent too long, so the replica may run elsewhere. The flag is true if the old copy
     /// has surely stopped.
     ClusterLost(ReplicaId, ClusterName, bool),
@@ -263,11 +263,11 @@ pub enum HomeNote {
     NotAdopted(AppUid, AppName),
     /// A deletion waits for these members to acknowledge it; otherwise they could adopt the deleted
     /// application.
-    EndWaits(AppUid, AppName, Vec<MemberId>),
+    DeletionWaits(AppUid, AppName, Vec<MemberId>),
     /// Another home now owns an application of this one, under the given epoch.
-    GaveUp(AppUid, AppName, Epoch),
+    Superseded(AppUid, AppName, Epoch),
     /// An application is being deleted because another home has an earlier one with the same name.
-    GaveWay(AppUid, Claim),
+    LostNameConflict(AppUid, Claim),
     /// An application was updated from a keeper or a lead because the journal was out of date.
     CaughtUp(AppUid, AppName),
     /// This home took over an application on an operator's command; the epoch is the former one.
@@ -290,7 +290,7 @@ pub struct HomeMandate {
     /// Phase of the copy, as last reported by the lead.
     pub run: Option<RunPhase>,
     /// Indicates whether the copy's node is being drained.
-    pub leaving: Leaving,
+    pub leaving: DrainOutlook,
     /// The permission to replace the copy, while a rollout has picked it.
     pub rolling: Option<Pick>,
     /// Longest time that the cluster may be silent under any specification it was offered; `None` means no
@@ -299,9 +299,9 @@ pub struct HomeMandate {
     /// Longest stop grace period of any specification that the cluster was offered.
     pub grace: Micros,
     /// The copy's last reported token before the mandate was marked lost.
-    pub before: Option<Token>,
+    pub token_before_loss: Option<Token>,
     /// Term and sequence number of the lead's latest report.
-    told: Option<(Term, u64)>,
+    report_order: Option<(Term, u64)>,
     /// The replica's reservation on the cluster's uplink.
     pub uplink: UplinkShare,
     next_send: BootTime,
@@ -318,12 +318,12 @@ impl HomeMandate {
             recalling: false,
             accepted: None,
             run: None,
-            leaving: Leaving::No,
+            leaving: DrainOutlook::NotDraining,
             rolling: None,
             limit: None,
             grace: Micros(0),
-            before: None,
-            told: None,
+            token_before_loss: None,
+            report_order: None,
             uplink: UplinkShare::default(),
             next_send: BootTime(0),
             ask_again: BootTime(0),
@@ -352,7 +352,7 @@ pub struct HomeReplica {
     /// The reason why the replica is not placed.
     pub waiting: Option<String>,
     /// The reason last reported in an event, without its figures.
-    told_waiting: Option<String>,
+    reported_waiting: Option<String>,
     next_mandate: u64,
     last_cluster: Option<ClusterName>,
     next_try: BootTime,
@@ -360,16 +360,16 @@ pub struct HomeReplica {
     pause: Micros,
     declined: BTreeMap<ClusterName, (BootTime, String)>,
     /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
-    left: Option<(MandateId, Checkpoint)>,
+    checkpoint: Option<(MandateId, Checkpoint)>,
     /// True once the roll call has shown that no cluster holds a mandate missing from the journal.
-    called: bool,
+    roll_call_done: bool,
 }
 
 impl HomeReplica {
     /// Sets `last_cluster` to the value that replaying a snapshot would give: the cluster of the current
     /// mandate, or else of the last lost one. If the latest mandate has been returned and there is no current
     /// one, the value stays.
-    fn settle_last_cluster(&mut self) {
+    fn update_last_cluster(&mut self) {
         let last = self.next_mandate.checked_sub(1).map(MandateId);
         let lost = self.lost.last().filter(|_| self.newest() == last);
         if let Some(held) = self.mandate.as_ref().or(lost) {
@@ -406,7 +406,7 @@ pub struct App {
     bidding: Option<bidding::Bidding>,
     /// The time since which its replicas have been waiting behind higher-priority applications.
     held_back: Option<BootTime>,
-    kept: copies::Kept,
+    backup: backups::BackupProgress,
     /// The former home, until it has acknowledged that it was superseded.
     pub former: Option<MemberId>,
     /// Keepers that may adopt the application, each with the epoch under which it was sent a backup.
@@ -447,30 +447,30 @@ pub struct Home {
     drained: BTreeSet<ClusterName>,
     next_request: u64,
     /// Plans in progress, by request id.
-    plans: BTreeMap<u64, plan::Planning>,
+    plans: BTreeMap<u64, plan::PendingPlan>,
     next_plan: u64,
     /// Backups stored for other homes.
-    copies: BTreeMap<AppUid, Copy>,
+    backups: BTreeMap<AppUid, AppBackup>,
     keepers: Vec<MemberId>,
     /// Backups of deleted applications that keepers have yet to drop, with the epoch and the time of the next
     /// `Drop`.
-    partings: BTreeMap<(AppUid, MemberId), (Epoch, BootTime)>,
+    pending_backup_deletions: BTreeMap<(AppUid, MemberId), (Epoch, BootTime)>,
     /// Contact state of each cluster whose lead watches this home.
     contacts: BTreeMap<ClusterName, HomeContact>,
     brake: brake::HomeBrake,
-    watching: adoption::Watching,
+    peers: adoption::PeerTracker,
     /// Time of the next full pass over all applications.
-    looks_at: BootTime,
+    next_full_pass: BootTime,
     tombstones: tombstones::Tombstones,
     /// Clusters that have had a lead, and were not declared lost since.
     founded: BTreeSet<ClusterName>,
-    written_off: write_off::WrittenOff,
+    written_off: write_off::WriteOffs,
     history: history::History,
     nodes: pins::Nodes,
     /// Time of the next inquiry to keepers.
-    asks_at: BootTime,
+    next_inquiry: BootTime,
     /// Time of the next announcement of take-overs to leads.
-    announces_at: BootTime,
+    next_announcement: BootTime,
 }
 
 impl Home {
@@ -487,33 +487,33 @@ impl Home {
             next_request,
             plans: BTreeMap::new(),
             next_plan: 0,
-            copies: BTreeMap::new(),
+            backups: BTreeMap::new(),
             keepers: Vec::new(),
-            partings: BTreeMap::new(),
+            pending_backup_deletions: BTreeMap::new(),
             contacts: BTreeMap::new(),
             brake: brake::HomeBrake::default(),
-            watching: adoption::Watching::default(),
-            looks_at: BootTime(0),
+            peers: adoption::PeerTracker::default(),
+            next_full_pass: BootTime(0),
             tombstones: tombstones::Tombstones::default(),
             founded: BTreeSet::new(),
-            written_off: write_off::WrittenOff::default(),
+            written_off: write_off::WriteOffs::default(),
             history: history::History::default(),
             nodes: pins::Nodes::new(),
-            asks_at: BootTime(0),
-            announces_at: BootTime(0),
+            next_inquiry: BootTime(0),
+            next_announcement: BootTime(0),
         };
         for record in records {
             home.replay(record);
         }
         for app in home.apps.values_mut() {
             // No backup has been sent in this life, whose first revision exceeds those of all earlier lives.
-            app.kept.revision = home.config.first_revision;
-            app.kept.specified = home.config.first_revision;
+            app.backup.revision = home.config.first_revision;
+            app.backup.spec_revision = home.config.first_revision;
             app.inherited = true;
             app.assume_offers();
             app.begin_inquiry();
         }
-        home.match_replicas();
+        home.sync_replica_entries();
         home
     }
 
@@ -529,26 +529,26 @@ impl Home {
     pub fn handle_all(&mut self, now: BootTime, inputs: Vec<HomeInput>, out: &mut Vec<HomeOutput>) {
         let mut concerned = Some(BTreeSet::new());
         for input in inputs {
-            match (&mut concerned, self.concerns(&input)) {
+            match (&mut concerned, self.affected_app(&input)) {
                 (Some(apps), Some(app)) => drop(apps.insert(app)),
                 _ => concerned = None,
             }
-            self.take(now, input, out);
+            self.handle_input(now, input, out);
         }
-        match concerned.filter(|_| now < self.looks_at) {
+        match concerned.filter(|_| now < self.next_full_pass) {
             Some(apps) => {
                 for app in apps {
-                    self.look_at(now, (Bound::Included(app), Bound::Included(app)), out);
+                    self.run_pass(now, (Bound::Included(app), Bound::Included(app)), out);
                 }
-                self.send_copies(now, out);
-                self.remove_what_is_back(now, out);
+                self.send_backups(now, out);
+                self.complete_deletions(now, out);
             }
-            None => self.work(now, out),
+            None => self.run_full_pass(now, out),
         }
     }
 
     /// Returns the application that an input affects, if it affects only one.
-    fn concerns(&self, input: &HomeInput) -> Option<AppUid> {
+    fn affected_app(&self, input: &HomeInput) -> Option<AppUid> {
         use ControlMessage as M;
         let HomeInput::Message { message, .. } = input else { return None };
         match message {
@@ -566,22 +566,22 @@ impl Home {
         }
     }
 
-    fn take(&mut self, now: BootTime, input: HomeInput, out: &mut Vec<HomeOutput>) {
+    fn handle_input(&mut self, now: BootTime, input: HomeInput, out: &mut Vec<HomeOutput>) {
         match input {
             HomeInput::Clusters(list) => {
-                self.see_clusters(now, list);
+                self.handle_clusters(now, list);
                 self.note_founded(out);
             }
             HomeInput::Message { from, cluster, message } => {
                 self.handle_message(now, from, &cluster, message, out);
             }
-            HomeInput::Nodes(nodes) => self.see_nodes(nodes),
+            HomeInput::Nodes(nodes) => self.set_nodes(nodes),
             HomeInput::Keepers(members) => self.keepers = members,
-            HomeInput::Others(others) => {
-                self.see_others(now, others);
-                self.settle_names(now, out);
+            HomeInput::Peers(others) => {
+                self.handle_peers(now, others);
+                self.resolve_name_conflicts(now, out);
             }
-            HomeInput::Copy { from, message } => self.handle_copy(now, from, message, out),
+            HomeInput::Backup { from, message } => self.handle_backup_message(now, from, message, out),
             HomeInput::Tick => {}
         }
     }
@@ -596,7 +596,7 @@ impl Home {
     ) {
         use ControlMessage as M;
         if let Some(contact) = self.contacts.get_mut(cluster) {
-            contact.heard(now);
+            contact.on_message(now);
         }
         match message {
             M::Bid { request, term, lines, .. } if term.owner == from => {
@@ -606,11 +606,11 @@ impl Home {
                 if term.owner == from =>
             {
                 self.learn_mandate(
-                    &Holding { cluster, term, epoch: token.epoch, mandate, replica: &replica },
+                    &ReportedMandate { cluster, term, epoch: token.epoch, mandate, replica: &replica },
                     out,
                 );
                 let accepted = (generation, node, token);
-                let answer = Answer { accepted, run, leaving, told: (term, number), uplink };
+                let answer = AcceptedReport { accepted, run, leaving, order: (term, number), uplink };
                 self.handle_accepted(now, cluster, mandate, &replica, answer, out);
             }
             M::Declined { term, mandate, replica, reason, .. } if term.owner == from => {
@@ -624,7 +624,7 @@ impl Home {
                 self.handle_handed_back(now, cluster, term, mandate, &replica, with, out);
             }
             M::Holds { term, epoch, mandate, replica } if term.owner == from => {
-                let holding = Holding { cluster, term, epoch, mandate, replica: &replica };
+                let holding = ReportedMandate { cluster, term, epoch, mandate, replica: &replica };
                 self.learn_mandate(&holding, out);
                 self.recall_if_void(&holding, out);
             }
@@ -643,30 +643,30 @@ impl Home {
         }
     }
 
-    fn work(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        self.looks_at = now + self.config.resend;
+    fn run_full_pass(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+        self.next_full_pass = now + self.config.resend;
         self.inquire(now, out);
         self.announce_take_overs(now, out);
         self.adopt_orphans(now, out);
         self.assume_contact(now);
         self.pin_replicas(out);
         self.write_off(out);
-        self.look_at(now, ALL, out);
-        self.send_copies(now, out);
-        self.remove_what_is_back(now, out);
-        self.tell_waiting_ends(now, out);
+        self.run_pass(now, ALL, out);
+        self.send_backups(now, out);
+        self.complete_deletions(now, out);
+        self.report_waiting_deletions(now, out);
     }
 
-    fn look_at(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
+    fn run_pass(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         // Done in every pass, not only on apply: the home may have crashed between a change and its recalls.
-        self.recall_what_is_unwanted(now, scope, out);
+        self.recall_unwanted(now, scope, out);
         if scope == ALL {
             self.declare_lost(now, out);
         }
         self.reconcile(now, scope, out);
         self.decide_bids(now, scope, out);
         self.ask_for_bids(now, scope, out);
-        self.pace_changes(now, scope, out);
+        self.advance_rollouts(now, scope, out);
         self.repeat_offers(now, scope, out);
     }
 
@@ -692,7 +692,7 @@ impl Home {
     /// Returns the time at which the next [`HomeInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
-        let mut next = if self.apps.is_empty() { now + Micros::from_secs(1) } else { self.looks_at };
+        let mut next = if self.apps.is_empty() { now + Micros::from_secs(1) } else { self.next_full_pass };
         for app in self.apps.values() {
             if let Some(bidding) = &app.bidding {
                 next = next.min(bidding.until);

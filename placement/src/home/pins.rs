@@ -13,7 +13,7 @@ use codeco_protocol::ids::{ClusterName, MemberId, NodeName, ReplicaId, ServiceNa
 use codeco_protocol::messages::{Demand, NodeFacts};
 
 use super::{App, ClusterFacts, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
-use crate::lead::{has_labels, takes};
+use crate::lead::{has_labels, is_eligible_for_demand};
 
 /// Maximum number of pins per service.
 const PINS_MAX: usize = 10_000;
@@ -29,7 +29,7 @@ pub struct Pin {
 
 /// A node as described by its own published facts.
 #[derive(Debug, Clone, PartialEq)]
-pub struct NodeSeen {
+pub struct ReportedNode {
     /// Its cluster.
     pub cluster: ClusterName,
     /// The member.
@@ -39,17 +39,17 @@ pub struct NodeSeen {
 }
 
 /// The nodes that are alive.
-pub(super) type Nodes = BTreeMap<(ClusterName, NodeName), NodeSeen>;
+pub(super) type Nodes = BTreeMap<(ClusterName, NodeName), ReportedNode>;
 
 impl Pin {
-    pub(super) fn place(&self) -> (&ClusterName, Option<&NodeName>) {
+    pub(super) fn target(&self) -> (&ClusterName, Option<&NodeName>) {
         (&self.cluster, self.node.as_ref().map(|(name, _)| name))
     }
 
     /// Returns `true` if the mandate is for another cluster or node, as can happen after restoring an old
     /// backup.
     pub(super) fn excludes(&self, held: &HomeMandate) -> bool {
-        held.cluster != self.cluster || self.place().1.zip(held.node()).is_some_and(|(own, its)| own != its)
+        held.cluster != self.cluster || self.target().1.zip(held.node()).is_some_and(|(own, its)| own != its)
     }
 }
 
@@ -80,16 +80,16 @@ impl App {
 
     /// Labels that the node of a replica must have.
     pub(super) fn selector(&self, service: &ServiceSpec, index: u32) -> Vec<(String, String)> {
-        let node = self.replica(&service.name, index).and_then(|entry| entry.pin.as_ref()?.place().1);
+        let node = self.replica(&service.name, index).and_then(|entry| entry.pin.as_ref()?.target().1);
         let own = node.map(|node| (HOSTNAME_LABEL.to_owned(), node.to_string()));
         service.node_selector.iter().cloned().chain(own).collect()
     }
 
     pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {
         let entry = self.replicas.entry(key).or_default();
-        if entry.pin.as_ref().map(Pin::place) != pin.as_ref().map(Pin::place) && entry.mandate.is_none() {
+        if entry.pin.as_ref().map(Pin::target) != pin.as_ref().map(Pin::target) && entry.mandate.is_none() {
             // The index may have been pinned to another target before.
-            (entry.finished, entry.left, entry.waiting) = (None, None, None);
+            (entry.finished, entry.checkpoint, entry.waiting) = (None, None, None);
         }
         entry.pin = pin;
     }
@@ -107,14 +107,14 @@ impl Home {
 
     /// Updates the known nodes like [`HomeInput::Nodes`](super::HomeInput::Nodes), but without acting on
     /// them.
-    pub fn see_nodes(&mut self, nodes: Vec<NodeSeen>) {
+    pub fn set_nodes(&mut self, nodes: Vec<ReportedNode>) {
         self.nodes =
             nodes.into_iter().map(|node| ((node.cluster.clone(), node.facts.name.clone()), node)).collect();
     }
 
     pub(super) fn pin_replicas(&mut self, out: &mut Vec<HomeOutput>) {
         let mut records = Vec::new();
-        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_in_doubt()) {
+        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers()) {
             records.extend(self.pin_changes(app).into_iter().map(|((service, index), pin)| {
                 HomeRecord::Pinned { replica: ReplicaId { app: *uid, service, index }, pin }
             }));
@@ -127,9 +127,9 @@ impl Home {
         let mut changes = BTreeMap::new();
         let mut pinned: BTreeMap<&ServiceName, BTreeSet<_>> = BTreeMap::new();
         for (key, pin) in app.replicas.iter().filter_map(|(key, entry)| Some((key, entry.pin.as_ref()?))) {
-            let kept = app.service(&key.0).and_then(|service| self.kept_pin(service, pin));
+            let kept = app.service(&key.0).and_then(|service| self.updated_pin(service, pin));
             if kept.is_some() {
-                pinned.entry(&key.0).or_default().insert(pin.place());
+                pinned.entry(&key.0).or_default().insert(pin.target());
             }
             if kept.as_ref() != Some(pin) {
                 changes.insert(key.clone(), kept);
@@ -138,15 +138,15 @@ impl Home {
         for service in &app.spec.services {
             let Some(each) = service.spec.each() else { continue };
             let has = pinned.remove(&service.name).unwrap_or_default();
-            let mut new = self.open_places(app, service, each, &has);
+            let mut new = self.unpinned_targets(app, service, each, &has);
             new.truncate(PINS_MAX.saturating_sub(has.len()));
-            give_indices(app, &service.name, new, &mut changes);
+            assign_indices(app, &service.name, new, &mut changes);
         }
         changes
     }
 
     /// Returns the updated pin, or `None` if its target should lose the replica.
-    fn kept_pin(&self, service: &ServiceSpec, pin: &Pin) -> Option<Pin> {
+    fn updated_pin(&self, service: &ServiceSpec, pin: &Pin) -> Option<Pin> {
         let is_closed =
             self.drained.contains(&pin.cluster) || self.written_off.clusters.contains(&pin.cluster);
         if is_closed || self.clusters.get(&pin.cluster).is_some_and(|facts| !facts.suits(service)) {
@@ -157,14 +157,14 @@ impl Home {
             (Each::Node, Some((name, id))) => match self.nodes.get(&(pin.cluster.clone(), name.clone())) {
                 Some(node) => (!node.facts.draining && has_labels(&service.node_selector, &node.facts))
                     .then(|| node.pin()),
-                None => (!self.watching.others.forgotten.contains(id)).then(|| pin.clone()),
+                None => (!self.peers.others.forgotten.contains(id)).then(|| pin.clone()),
             },
             _ => None,
         }
     }
 
     /// Returns the targets that could run a replica of the service and have none.
-    fn open_places(
+    fn unpinned_targets(
         &self,
         app: &App,
         service: &ServiceSpec,
@@ -184,20 +184,20 @@ impl Home {
         }
         let key = (service.name.clone(), u32::MAX);
         let Some((demand, _)) = app.demand(app.spec.context.uid, &key) else { return Vec::new() };
-        let could = |node: &&NodeSeen| {
+        let could = |node: &&ReportedNode| {
             let is_new = !node.facts.cordoned && !has.contains(&(&node.cluster, Some(&node.facts.name)));
             self.clusters.get(&node.cluster).filter(|facts| is_new && is_open(facts)).is_some_and(|facts| {
                 let demand = Demand { rules: self.rules_for(app, &key, service, facts), ..demand.clone() };
-                takes(&app.spec.context, &demand, &node.facts)
+                is_eligible_for_demand(&app.spec.context, &demand, &node.facts)
             })
         };
-        self.nodes.values().filter(could).map(NodeSeen::pin).collect()
+        self.nodes.values().filter(could).map(ReportedNode::pin).collect()
     }
 }
 
 /// Assigns each new pin an index: that of a copy already on the target, so that it keeps running, or else the
 /// lowest free one.
-fn give_indices(
+fn assign_indices(
     app: &App,
     service: &ServiceName,
     new: Vec<Pin>,
@@ -223,7 +223,7 @@ fn give_indices(
     }
 }
 
-impl NodeSeen {
+impl ReportedNode {
     fn pin(&self) -> Pin {
         Pin { cluster: self.cluster.clone(), node: Some((self.facts.name.clone(), self.id)) }
     }

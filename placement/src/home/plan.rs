@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{BidLine, ControlMessage, Obstacle};
+use codeco_protocol::messages::{BidLine, ControlMessage, FilterReason};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::bidding::{Bidding, obstacles};
+use super::bidding::{Bidding, filter_reasons};
 use super::{App, AppSpec, ClusterFacts, Home, HomeMandate, HomeOutput};
 use crate::decision::Decision;
 use crate::feasibility;
@@ -20,7 +20,7 @@ pub const PLANS_MAX: usize = 16;
 /// The bit that distinguishes a plan's request id from a real placement's.
 const PLAN_BIT: u64 = 1 << 63;
 /// Time after which an unfetched plan is discarded.
-const FORGOTTEN_AFTER: Micros = Micros::from_secs(30);
+const PLAN_EXPIRY: Micros = Micros::from_secs(30);
 
 /// The effect that an apply would have on a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum PlanAction {
 
 /// One replica of a plan.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Planned {
+pub struct PlanEntry {
     /// The replica.
     pub replica: ReplicaId,
     /// The effect of the apply.
@@ -61,14 +61,14 @@ pub struct Plan {
     /// The generation after the apply; the current one if nothing would change.
     pub generation: u64,
     /// Every desired or existing replica, in order.
-    pub replicas: Vec<Planned>,
+    pub replicas: Vec<PlanEntry>,
     /// Clusters that were asked and have not answered.
     pub silent: Vec<ClusterName>,
 }
 
 /// A plan that is waiting for bids.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Planning {
+pub(super) struct PendingPlan {
     /// The application before the apply.
     before: Option<App>,
     /// The application after the apply.
@@ -82,7 +82,7 @@ impl Home {
     /// Starts a plan by requesting bids for `spec`, as an apply would. Returns the request id with which to
     /// poll [`Home::finish_plan`], or `None` if too many plans are in progress.
     pub fn begin_plan(&mut self, now: BootTime, mut spec: AppSpec, out: &mut Vec<HomeOutput>) -> Option<u64> {
-        self.plans.retain(|_, plan| now < plan.bidding.until + FORGOTTEN_AFTER);
+        self.plans.retain(|_, plan| now < plan.bidding.until + PLAN_EXPIRY);
         if self.plans.len() >= PLANS_MAX {
             return None;
         }
@@ -95,7 +95,7 @@ impl Home {
             None => App::new(Epoch { number: 1, owner: self.config.id }, spec.clone(), WallTime(0), 0),
         };
         let generation = app.generation.saturating_add(1);
-        super::apply::number_services(&app, &mut spec, generation);
+        super::apply::assign_generations(&app, &mut spec, generation);
         if before.is_none() || spec != app.spec {
             app.generation = generation;
         }
@@ -121,18 +121,18 @@ impl Home {
         let request = PLAN_BIT | self.next_plan;
         let bidding =
             Bidding { request, asked: BTreeSet::new(), answers: BTreeMap::new(), wanted, until: now };
-        self.ask_for_plan(now, Planning { before, app, bidding, widened: false }, &bidders, out);
+        self.ask_for_plan(now, PendingPlan { before, app, bidding, widened: false }, &bidders, out);
         Some(request)
     }
 
     fn ask_for_plan(
         &mut self,
         now: BootTime,
-        mut planning: Planning,
+        mut planning: PendingPlan,
         bidders: &[ClusterFacts],
         out: &mut Vec<HomeOutput>,
     ) {
-        let Planning { before, app, bidding, .. } = &mut planning;
+        let PendingPlan { before, app, bidding, .. } = &mut planning;
         let held = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
         let request = bidding.request;
         for facts in bidders {
@@ -155,18 +155,18 @@ impl Home {
 
     /// Returns the plan once all bids have arrived or timed out. Each plan is returned only once.
     pub fn finish_plan(&mut self, now: BootTime, request: u64, out: &mut Vec<HomeOutput>) -> Option<Plan> {
-        if !self.plans.get(&request)?.bidding.is_ripe(now) {
+        if !self.plans.get(&request)?.bidding.is_complete(now) {
             return None;
         }
         let planning = self.plans.remove(&request)?;
-        let plan = self.weigh_plan(now, planning.clone());
+        let plan = self.build_plan(now, planning.clone());
         let is_left = |facts: &&ClusterFacts| {
             facts.reachable
                 && !self.drained.contains(&facts.name)
                 && !planning.bidding.asked.contains(&facts.name)
         };
         let others: Vec<ClusterFacts> = self.clusters.values().filter(is_left).cloned().collect();
-        let is_open = |planned: &Planned| {
+        let is_open = |planned: &PlanEntry| {
             let key = (planned.replica.service.clone(), planned.replica.index);
             planned.action == PlanAction::Wait && planning.app.pin(&key).is_none()
         };
@@ -174,12 +174,12 @@ impl Home {
             return Some(plan);
         }
         // A real apply would keep trying new samples, so ask all remaining clusters.
-        self.ask_for_plan(now, Planning { widened: true, ..planning }, &others, out);
+        self.ask_for_plan(now, PendingPlan { widened: true, ..planning }, &others, out);
         None
     }
 
-    fn weigh_plan(&self, now: BootTime, planning: Planning) -> Plan {
-        let Planning { before, mut app, mut bidding, .. } = planning;
+    fn build_plan(&self, now: BootTime, planning: PendingPlan) -> Plan {
+        let PendingPlan { before, mut app, mut bidding, .. } = planning;
         let uid = app.spec.context.uid;
         let mut plan = Plan { generation: app.generation, replicas: Vec::new(), silent: Vec::new() };
         plan.silent.extend(bidding.asked.iter().filter(|name| !bidding.answers.contains_key(*name)).cloned());
@@ -189,10 +189,10 @@ impl Home {
         for key in keys {
             let replica = ReplicaId { app: uid, service: key.0.clone(), index: key.1 };
             let planned = self.plan_replica(now, &mut app, before.as_ref(), &key, replica, &bidding);
-            if let Some(Planned { action: PlanAction::Create, to: Some((cluster, _)), replica, .. }) =
+            if let Some(PlanEntry { action: PlanAction::Create, to: Some((cluster, _)), replica, .. }) =
                 &planned
             {
-                bidding.pass_on(&app, replica, cluster);
+                bidding.reassign_freed_room(&app, replica, cluster);
             }
             plan.replicas.extend(planned);
         }
@@ -208,23 +208,23 @@ impl Home {
         key: &(ServiceName, u32),
         replica: ReplicaId,
         bidding: &Bidding,
-    ) -> Option<Planned> {
+    ) -> Option<PlanEntry> {
         let held = before.and_then(|app| app.replicas.get(key)).and_then(|r| r.mandate.as_ref());
         let at = |held: &HomeMandate| (held.cluster.clone(), held.node().cloned());
         let from = held.map(at);
         if !app.wants(&key.0, key.1) {
             let (action, why) = (PlanAction::Remove, "no longer wanted".to_owned());
-            return held.map(|_| Planned { replica, action, from, to: None, decision: None, why });
+            return held.map(|_| PlanEntry { replica, action, from, to: None, decision: None, why });
         }
         if app.has_finished(&key.0, key.1) {
             let (action, why) = (PlanAction::Keep, "it has finished".to_owned());
-            return Some(Planned { replica, action, to: from.clone(), from, decision: None, why });
+            return Some(PlanEntry { replica, action, to: from.clone(), from, decision: None, why });
         }
         let newest = app.service(&key.0)?.spec.clone();
         if let (Some(held), Some(before)) = (held, before) {
             if before.generation_of(&key.0) == Some(newest.generation) {
                 let (action, why) = (PlanAction::Keep, String::new());
-                return Some(Planned { replica, action, to: from.clone(), from, decision: None, why });
+                return Some(PlanEntry { replica, action, to: from.clone(), from, decision: None, why });
             }
             return Some(plan_change(held, replica, newest.partition, from, bidding, &newest.resources));
         }
@@ -242,14 +242,14 @@ impl Home {
         ranking: Ranking,
         bidding: &Bidding,
         wanted: &Resources,
-    ) -> Planned {
-        let found = obstacles(&ranking, &replica, bidding);
+    ) -> PlanEntry {
+        let found = filter_reasons(&ranking, &replica, bidding);
         let chosen = ranking.best().map(|best| best.name.clone());
         let decision = self.decision(app, &replica, ranking, chosen.clone());
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
-            let why = feasibility::sentence(wanted, &found);
+            let why = feasibility::explain(wanted, &found);
             let action = PlanAction::Wait;
-            return Planned { replica, action, from: None, to: None, decision: Some(decision), why };
+            return PlanEntry { replica, action, from: None, to: None, decision: Some(decision), why };
         };
         let node =
             bidding.line(&cluster, &replica).and_then(|l| l.answer.as_ref().ok()).map(|(_, n)| n.clone());
@@ -259,7 +259,7 @@ impl Home {
         }
         let why = decision.cause.clone();
         let to = Some((cluster, node));
-        Planned { replica, action: PlanAction::Create, from: None, to, decision: Some(decision), why }
+        PlanEntry { replica, action: PlanAction::Create, from: None, to, decision: Some(decision), why }
     }
 }
 
@@ -271,7 +271,7 @@ fn plan_change(
     from: Option<(ClusterName, Option<NodeName>)>,
     bidding: &Bidding,
     wanted: &Resources,
-) -> Planned {
+) -> PlanEntry {
     let line = bidding.line(&held.cluster, &replica);
     let (node, why) = match line.map(|line| &line.answer) {
         Some(Ok((_, node))) if partition == PartitionPolicy::Autonomous => (
@@ -283,10 +283,10 @@ fn plan_change(
             "specification changed: the old copy stops before the new one starts".to_owned(),
         ),
         Some(Err(_)) => {
-            let BidLine { obstacles, .. } = line.cloned().unwrap_or_else(|| empty(&replica));
+            let BidLine { filter_reasons: obstacles, .. } = line.cloned().unwrap_or_else(|| empty(&replica));
             let found: Vec<_> =
                 obstacles.into_iter().map(|(node, why)| (format!("{}/{node}", held.cluster), why)).collect();
-            let room = feasibility::sentence(wanted, &found);
+            let room = feasibility::explain(wanted, &found);
             (
                 None,
                 format!("specification changed: in its place if that gives room, otherwise it stays; {room}"),
@@ -297,14 +297,14 @@ fn plan_change(
         }
     };
     let to = Some((held.cluster.clone(), node));
-    Planned { replica, action: PlanAction::Change, from, to, decision: None, why }
+    PlanEntry { replica, action: PlanAction::Change, from, to, decision: None, why }
 }
 
 fn empty(replica: &ReplicaId) -> BidLine {
     BidLine {
         replica: replica.clone(),
         answer: Err(String::new()),
-        obstacles: Vec::new(),
+        filter_reasons: Vec::new(),
         power: None,
         cost: None,
     }
@@ -317,7 +317,7 @@ impl Bidding {
 
     /// Each cluster bids as if it got all replicas. Once `replica` goes to `chosen`, this passes the room
     /// that other clusters counted for it to a later replica that they refused for lack of room.
-    fn pass_on(&mut self, app: &App, replica: &ReplicaId, chosen: &ClusterName) {
+    fn reassign_freed_room(&mut self, app: &App, replica: &ReplicaId, chosen: &ClusterName) {
         let Some(own) = app.service(&replica.service) else { return };
         for (_, lines) in self.answers.iter_mut().filter(|(cluster, _)| *cluster != chosen) {
             let Some(at) = lines.iter().position(|line| line.replica == *replica) else { continue };
@@ -328,14 +328,15 @@ impl Bidding {
                     (&other.node_selector, &other.regions) == (&own.node_selector, &own.regions)
                         && other.spec.resources.fits_in(&own.spec.resources)
                 };
-                let lacks_room =
-                    |(name, why): &(NodeName, Obstacle)| name == node && matches!(why, Obstacle::Short(_));
+                let lacks_room = |(name, why): &(NodeName, FilterReason)| {
+                    name == node && matches!(why, FilterReason::Insufficient(_))
+                };
                 line.answer.is_err()
                     && app
                         .replica(&line.replica.service, line.replica.index)
                         .is_some_and(|r| r.mandate.is_none() && r.pin.is_none())
                     && (line.replica.service == own.name
-                        || (line.obstacles.iter().any(lacks_room)
+                        || (line.filter_reasons.iter().any(lacks_room)
                             && app.service(&line.replica.service).filter(is_alike).is_some()))
             };
             if let Some(line) = lines[at..].iter_mut().find(could_have_it) {
@@ -349,7 +350,7 @@ impl Bidding {
         self.request & PLAN_BIT != 0
     }
 
-    pub(super) fn is_ripe(&self, now: BootTime) -> bool {
+    pub(super) fn is_complete(&self, now: BootTime) -> bool {
         self.until <= now || self.answers.len() == self.asked.len()
     }
 }

@@ -8,7 +8,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::wire::Opaque;
 
 use super::jobs::{FINISHED, finished_mark};
-use super::{App, AppSpec, Copy, Heard, Home, HomeMandate, HomeReplica, Pick, Pin};
+use super::{App, AppBackup, AppSpec, Home, HomeMandate, HomeReplica, Pick, Pin, ReportedCopy};
 
 /// One record of a home's journal. Variants are append-only.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -114,7 +114,7 @@ pub enum HomeRecord {
         keep: MandateId,
     },
     /// A backup of another home's application was stored.
-    Copied {
+    BackupStored {
         /// The application.
         app: AppUid,
         /// The epoch under which the other home owns it.
@@ -125,7 +125,7 @@ pub enum HomeRecord {
         records: Opaque,
     },
     /// A stored backup was dropped.
-    CopyDropped {
+    BackupDropped {
         /// The application.
         app: AppUid,
     },
@@ -141,7 +141,7 @@ pub enum HomeRecord {
         records: Opaque,
     },
     /// Sets or clears the former home that has yet to acknowledge being superseded.
-    Succeeds {
+    FormerHome {
         /// The application.
         app: AppUid,
         /// The former home; `None` once it has acknowledged.
@@ -164,7 +164,7 @@ pub enum HomeRecord {
         common: Vec<(ReplicaId, MandateId)>,
     },
     /// A checkpoint for the next copy was returned with a mandate.
-    Left {
+    CheckpointReturned {
         /// The replica.
         replica: ReplicaId,
         /// The mandate.
@@ -208,7 +208,7 @@ pub enum HomeRecord {
         founded: bool,
     },
     /// In snapshots only: an earlier manifest of an application.
-    Earlier {
+    EarlierManifest {
         /// The application.
         app: AppUid,
         /// The last generation with this manifest.
@@ -242,7 +242,7 @@ impl HomeRecord {
             Self::Applied { app, .. }
             | Self::Deleting { app }
             | Self::Adopted { app, .. }
-            | Self::Succeeds { app, .. }
+            | Self::FormerHome { app, .. }
             | Self::KeptBy { app, .. }
             | Self::Retired { app, .. } => Some(*app),
             Self::Mandated { replica, .. }
@@ -256,17 +256,17 @@ impl HomeRecord {
             | Self::Reconciled { replica, .. } => Some(replica.app),
             // Checkpoints are left out of backups, because keepers never place the replica.
             Self::Removed { .. }
-            | Self::Left { .. }
+            | Self::CheckpointReturned { .. }
             | Self::GivenTo { .. }
             | Self::Restored { .. }
             | Self::TakenOver { .. }
             | Self::Tombstone { .. }
             | Self::Founded { .. }
-            | Self::Earlier { .. }
+            | Self::EarlierManifest { .. }
             | Self::WrittenOff { .. }
             | Self::ClusterDrained { .. }
-            | Self::Copied { .. }
-            | Self::CopyDropped { .. } => None,
+            | Self::BackupStored { .. }
+            | Self::BackupDropped { .. } => None,
         }
     }
 }
@@ -274,7 +274,7 @@ impl HomeRecord {
 impl Home {
     pub(super) fn replay(&mut self, record: &HomeRecord) {
         if let Some(app) = record.app().and_then(|uid| self.apps.get_mut(&uid)) {
-            app.kept.revision = app.kept.revision.saturating_add(1);
+            app.backup.revision = app.backup.revision.saturating_add(1);
         }
         match record {
             HomeRecord::Applied { app, epoch, generation, spec, created } => {
@@ -289,8 +289,8 @@ impl Home {
                         Opaque(entry.spec.manifest_json.clone().into_bytes()),
                     );
                 }
-                entry.kept.next_send = BootTime(0);
-                entry.kept.specified = entry.kept.revision;
+                entry.backup.next_send = BootTime(0);
+                entry.backup.spec_revision = entry.backup.revision;
                 entry.epoch = *epoch;
                 entry.generation = *generation;
                 entry.spec = spec.clone();
@@ -300,7 +300,7 @@ impl Home {
                     app.deleting = true;
                 }
             }
-            HomeRecord::Earlier { app, generation, manifest } => {
+            HomeRecord::EarlierManifest { app, generation, manifest } => {
                 self.history.add(*app, *generation, manifest.clone());
             }
             HomeRecord::Pinned { replica, pin } => {
@@ -384,13 +384,13 @@ impl Home {
                 let Some(entry) = self.replica_mut(replica) else { return };
                 if let Some(mut held) = entry.mandate.take_if(|held| held.id == *mandate) {
                     held.recalling = *recalled;
-                    held.before = held.accepted.take().map(|(.., token)| token);
+                    held.token_before_loss = held.accepted.take().map(|(.., token)| token);
                     held.run = None;
                     held.rolling = None;
                     held.next_send = BootTime(0);
                     entry.lost.push(held);
                 }
-                entry.settle_last_cluster();
+                entry.update_last_cluster();
             }
             HomeRecord::Reconciled { replica, keep } => {
                 let Some(entry) = self.replica_mut(replica) else { return };
@@ -404,22 +404,22 @@ impl Home {
                     held.rolling = None;
                     held.next_send = BootTime(0);
                 }
-                entry.settle_last_cluster();
+                entry.update_last_cluster();
             }
-            HomeRecord::Copied { app, epoch, revision, records } => {
-                let mut copy = Copy {
+            HomeRecord::BackupStored { app, epoch, revision, records } => {
+                let mut copy = AppBackup {
                     epoch: *epoch,
                     revision: *revision,
                     records: records.clone(),
-                    adoptable: Default::default(),
+                    adoption: Default::default(),
                 };
-                copy.adoptable = copy.app(*app).map(|app| super::Adoptable::of(&app)).unwrap_or_default();
-                self.copies.insert(*app, copy);
+                copy.adoption = copy.app(*app).map(|app| super::AdoptionPolicy::of(&app)).unwrap_or_default();
+                self.backups.insert(*app, copy);
             }
             HomeRecord::Adopted { app, epoch, former, records } => {
                 self.replay_adoption(*app, *epoch, *former, records);
             }
-            HomeRecord::Succeeds { app, former } => {
+            HomeRecord::FormerHome { app, former } => {
                 if let Some(app) = self.apps.get_mut(app) {
                     app.former = *former;
                 }
@@ -430,14 +430,14 @@ impl Home {
                 }
             }
             HomeRecord::Retired { app, common } => self.replay_retirement(*app, common),
-            HomeRecord::CopyDropped { app } => {
-                if let Some(gone) = self.copies.remove(app) {
+            HomeRecord::BackupDropped { app } => {
+                if let Some(gone) = self.backups.remove(app) {
                     self.tombstones.add(*app, gone.epoch);
                 }
             }
-            HomeRecord::Left { replica, mandate, checkpoint } => {
+            HomeRecord::CheckpointReturned { replica, mandate, checkpoint } => {
                 if let Some(entry) = self.replica_mut(replica) {
-                    entry.left = Some((*mandate, checkpoint.clone()));
+                    entry.checkpoint = Some((*mandate, checkpoint.clone()));
                 }
             }
             HomeRecord::HandedBack { replica, mandate } => self.drop_mandate(replica, *mandate),
@@ -453,7 +453,7 @@ impl Home {
         if let Some(entry) = self.replica_mut(replica) {
             entry.mandate = entry.mandate.take().filter(|held| held.id != mandate);
             entry.lost.retain(|held| held.id != mandate);
-            entry.settle_last_cluster();
+            entry.update_last_cluster();
         }
     }
 
@@ -484,14 +484,14 @@ impl Home {
             records.extend(app.taken_over.then_some(HomeRecord::TakenOver { app: *uid }));
             records.extend(app.replicas.iter().filter_map(|((service, index), entry)| {
                 let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
-                let (mandate, checkpoint) = entry.left.clone()?;
-                Some(HomeRecord::Left { replica, mandate, checkpoint })
+                let (mandate, checkpoint) = entry.checkpoint.clone()?;
+                Some(HomeRecord::CheckpointReturned { replica, mandate, checkpoint })
             }));
         }
         records.extend(self.written_off.records());
-        for (app, copy) in &self.copies {
+        for (app, copy) in &self.backups {
             let (epoch, revision, bytes) = (copy.epoch, copy.revision, copy.records.clone());
-            records.push(HomeRecord::Copied { app: *app, epoch, revision, records: bytes });
+            records.push(HomeRecord::BackupStored { app: *app, epoch, revision, records: bytes });
         }
         records
     }
@@ -505,14 +505,14 @@ impl Home {
     /// Rebuilds another home's application from its records and the reported state of its copies. Returns
     /// `None` if the records are not valid for a single application.
     #[must_use]
-    pub fn app_of(uid: AppUid, records: &[HomeRecord], heard: &[Heard]) -> Option<App> {
-        if !super::foreign::stand_for(uid, records) {
+    pub fn app_of(uid: AppUid, records: &[HomeRecord], reported: &[ReportedCopy]) -> Option<App> {
+        if !super::validation::are_valid_for(uid, records) {
             return None;
         }
         let scratch = super::HomeConfig::new(codeco_protocol::ids::MemberId(0), 0);
         let mut home = Home::recover(scratch, records);
         let mut app = home.apps.remove(&uid)?;
-        for (service, index, generation, node, token, run) in heard {
+        for (service, index, generation, node, token, run) in reported {
             let replica = app.replicas.get_mut(&(service.clone(), *index));
             if let Some(held) = replica.and_then(|replica| replica.mandate.as_mut()) {
                 held.accepted = Some((*generation, node.clone(), *token));
@@ -546,7 +546,7 @@ impl App {
             name_refused: None,
             new_until: BootTime(0),
             stalls: std::collections::BTreeMap::new(),
-            kept: super::copies::Kept { revision, ..Default::default() },
+            backup: super::backups::BackupProgress { revision, ..Default::default() },
         }
     }
 
@@ -572,7 +572,7 @@ impl App {
             epoch: *epoch,
         }));
         if self.former.is_some() {
-            records.push(HomeRecord::Succeeds { app: uid, former: self.former });
+            records.push(HomeRecord::FormerHome { app: uid, former: self.former });
         }
         if self.retired {
             records.push(HomeRecord::Retired { app: uid, common: Vec::new() });

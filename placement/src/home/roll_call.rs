@@ -19,22 +19,22 @@ use crate::rules::Rule;
 /// s.
 const ROLL_CALL_MAX: Micros = Micros::from_secs(30);
 /// Time after which a sample is enough: by then leads have reported on their own the mandates that no home
-/// asked about (`lead/cold.rs`).
+/// asked about (`lead/cold_start.rs`).
 const ASKS_ALL_FOR: Micros = Micros(2 * ROLL_CALL_MAX.0);
 
 type Key = (ServiceName, u32);
 
 impl App {
-    fn is_called_within(&self, span: Micros, now: BootTime, key: &Key) -> bool {
+    fn is_roll_call_pending(&self, span: Micros, now: BootTime, key: &Key) -> bool {
         self.inherited
             && self.roll_call_since.is_none_or(|since| now.since(since) < span)
-            && self.replicas.get(key).is_some_and(|replica| !replica.called)
-            && Rule::HomeCallsTheRoll.holds()
+            && self.replicas.get(key).is_some_and(|replica| !replica.roll_call_done)
+            && Rule::HomeCallsTheRoll.is_enabled()
     }
 
     /// Returns `true` if the next round of bids for this replica goes to every cluster.
     pub(super) fn asks_all(&self, now: BootTime, key: &Key) -> bool {
-        self.is_called_within(ASKS_ALL_FOR, now, key)
+        self.is_roll_call_pending(ASKS_ALL_FOR, now, key)
     }
 }
 
@@ -42,7 +42,7 @@ impl Home {
     /// Returns the demands of a roll call. They name every replica to every cluster, because selectors and
     /// drains may be as stale as the journal. For a cluster that may not run the replica they request no
     /// resources, so nothing is preempted.
-    pub(super) fn call(
+    pub(super) fn roll_call_demands(
         &self,
         app: &App,
         uid: AppUid,
@@ -67,19 +67,20 @@ impl Home {
     }
 
     /// Returns the reason why a replica gets no mandate yet: a cluster that may hold one has not answered.
-    pub(super) fn awaits_cluster(
+    pub(super) fn roll_call_wait_reason(
         &self,
         now: BootTime,
         app: &App,
         key: &Key,
-        heard: impl Fn(&ClusterName) -> bool,
+        has_answered: impl Fn(&ClusterName) -> bool,
     ) -> Option<String> {
-        if !app.is_called_within(ROLL_CALL_MAX, now, key) {
+        if !app.is_roll_call_pending(ROLL_CALL_MAX, now, key) {
             return None;
         }
         let lost = &app.replicas.get(key)?.lost;
         let mut known = self.founded.iter().chain(self.clusters.keys());
-        let silent = known.find(|name| !heard(name) && lost.iter().all(|held| held.cluster != **name))?;
+        let silent =
+            known.find(|name| !has_answered(name) && lost.iter().all(|held| held.cluster != **name))?;
         Some(format!(
             "its home has just started, and waits up to {ROLL_CALL_MAX} for cluster {silent} to say whether it runs there"
         ))

@@ -11,7 +11,7 @@
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{Leaving, Replace, RunPhase};
+use codeco_protocol::messages::{DrainOutlook, ReplacePolicy, RunPhase};
 use codeco_protocol::token::{MandateId, Token};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
@@ -29,7 +29,7 @@ pub(super) struct Stall {
     /// The copy's generation and index.
     copy: (u64, u32),
     since: BootTime,
-    told: bool,
+    reported: bool,
 }
 
 /// A replica to be replaced. The field order is the pick order: replicas whose replacement costs no
@@ -46,7 +46,7 @@ struct Candidate {
 
 /// Rollout counts of a service's replicas.
 #[derive(Default)]
-struct Census {
+struct RolloutCounts {
     /// Number of picked replicas.
     moving: u32,
     /// Number of replicas that are not known to be serving, or are permitted to stop.
@@ -95,11 +95,11 @@ impl Progress {
 
 impl Home {
     /// Clears completed picks and makes new ones.
-    pub(super) fn pace_changes(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
+    pub(super) fn advance_rollouts(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let (mut picks, mut stalls) = (Vec::new(), Vec::new());
         for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.deleting) {
             for service in &app.spec.services {
-                let awaited = self.pace_service(*uid, app, service, &mut picks);
+                let awaited = self.advance_rollout(*uid, app, service, &mut picks);
                 if awaited.is_some() || app.stalls.contains_key(&service.name) {
                     stalls.push((
                         *uid,
@@ -119,7 +119,13 @@ impl Home {
     }
 
     /// Advances one service's rollout. Returns the index of the replica whose new copy it is waiting for.
-    fn pace_service(&self, uid: AppUid, app: &App, service: &ServiceSpec, picks: &mut Picks) -> Option<u32> {
+    fn advance_rollout(
+        &self,
+        uid: AppUid,
+        app: &App,
+        service: &ServiceSpec,
+        picks: &mut Picks,
+    ) -> Option<u32> {
         // A follower waits until the services it follows have finished their rollout.
         if leaders_of(&app.spec.services, &app.spec.context.channels, service)
             .map(|leader| self.progress(uid, &leader.name))
@@ -127,8 +133,8 @@ impl Home {
         {
             return None;
         }
-        let Census { mut moving, mut absent, unproven, proven, mut candidates } =
-            self.census(uid, app, service, picks);
+        let RolloutCounts { mut moving, mut absent, unproven, proven, mut candidates } =
+            self.count_replicas(uid, app, service, picks);
         let is_changing = candidates.iter().any(|candidate| candidate.outdated);
         let relapsed =
             u32::try_from(unproven.iter().filter(|(_, picked)| !picked).count()).unwrap_or(u32::MAX);
@@ -165,8 +171,14 @@ impl Home {
     }
 
     /// Counts a service's replicas and clears the completed picks.
-    fn census(&self, uid: AppUid, app: &App, service: &ServiceSpec, picks: &mut Picks) -> Census {
-        let (newest, mut census) = (service.spec.generation, Census::default());
+    fn count_replicas(
+        &self,
+        uid: AppUid,
+        app: &App,
+        service: &ServiceSpec,
+        picks: &mut Picks,
+    ) -> RolloutCounts {
+        let (newest, mut census) = (service.spec.generation, RolloutCounts::default());
         // Pinned replicas do not substitute for each other, so an unreachable target uses none of the budget.
         let is_pinned = service.spec.each().is_some();
         for index in app.wanted(service) {
@@ -175,7 +187,7 @@ impl Home {
                 census.absent += u32::from(!is_pinned && !finished);
                 continue;
             };
-            let (serves, leaves) = (self.serves(held), self.is_leaving(held));
+            let (serves, leaves) = (self.is_serving(held), self.is_leaving(held));
             let reached = held.accepted.as_ref().map(|(generation, ..)| *generation);
             let done = |pick: &Pick| finished || (serves && !leaves && reached >= Some(pick.generation));
             let pick = held.rolling.filter(|pick| !done(pick));
@@ -208,7 +220,7 @@ impl Home {
     }
 
     /// Returns `true` if a copy is known to be serving now, which requires its cluster to be reachable.
-    pub(super) fn serves(&self, held: &HomeMandate) -> bool {
+    pub(super) fn is_serving(&self, held: &HomeMandate) -> bool {
         !held.recalling
             && held.accepted.is_some()
             && held.run.is_some_and(is_available)
@@ -217,18 +229,18 @@ impl Home {
 
     /// Returns `true` if a copy must leave its node or its cluster.
     fn is_leaving(&self, held: &HomeMandate) -> bool {
-        held.leaving != Leaving::No || self.drained.contains(&held.cluster)
+        held.leaving != DrainOutlook::NotDraining || self.drained.contains(&held.cluster)
     }
 
     /// Returns `true` if a picked copy can only go to another cluster.
-    fn is_to_migrate(&self, held: &HomeMandate) -> bool {
-        held.leaving == Leaving::Away || self.drained.contains(&held.cluster)
+    fn must_migrate(&self, held: &HomeMandate) -> bool {
+        held.leaving == DrainOutlook::MustLeaveCluster || self.drained.contains(&held.cluster)
     }
 
     /// Returns the lead's permission to replace the copy of `replica`, and the token of the copy that it
     /// applies to.
-    pub(super) fn allowance(&self, replica: &ReplicaId) -> (Replace, Option<Token>) {
-        let nothing = (Replace::Keep, None);
+    pub(super) fn replace_permission(&self, replica: &ReplicaId) -> (ReplacePolicy, Option<Token>) {
+        let nothing = (ReplacePolicy::Keep, None);
         let Some(app) = self.apps.get(&replica.app) else { return nothing };
         let service = app.spec.services.iter().find(|s| s.name == replica.service);
         let held = app.replica(&replica.service, replica.index).and_then(|r| r.mandate.as_ref());
@@ -244,12 +256,12 @@ impl Home {
             // the lead's own report of a drain counts here, because a cluster's drain, and the pick with it,
             // can end before the lead learns of that.
             (Some((reached, ..)), Some(pick))
-                if *reached >= pick.generation && held.leaving == Leaving::No =>
+                if *reached >= pick.generation && held.leaving == DrainOutlook::NotDraining =>
             {
                 nothing
             }
             (Some((_, _, token)), Some(pick)) if pick.generation == service.spec.generation => {
-                let replace = if pick.stop_first { Replace::StopFirst } else { Replace::Overlap };
+                let replace = if pick.stop_first { ReplacePolicy::StopFirst } else { ReplacePolicy::Overlap };
                 (replace, Some(*token))
             }
             _ => nothing,
@@ -262,7 +274,7 @@ impl Home {
         app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
             held.rolling.is_some_and(|pick| pick.stop_first)
                 && !held.recalling
-                && (self.is_to_migrate(held) || self.is_misplaced(app, key, held))
+                && (self.must_migrate(held) || self.is_misplaced(app, key, held))
         })
     }
 
@@ -279,7 +291,7 @@ impl Home {
             return false;
         }
         self.record(HomeRecord::ClusterDrained { cluster: cluster.clone(), drained }, out);
-        self.work(now, out);
+        self.run_full_pass(now, out);
         true
     }
 
@@ -305,7 +317,7 @@ impl Home {
             };
             let newest =
                 held.accepted.as_ref().is_some_and(|(generation, ..)| *generation >= service.spec.generation);
-            let (serves, stays) = (self.serves(held), !self.is_leaving(held));
+            let (serves, stays) = (self.is_serving(held), !self.is_leaving(held));
             progress.available += u32::from(serves);
             progress.current += u32::from(serves && newest && stays);
             if held.rolling.is_some() {
@@ -330,12 +342,12 @@ impl App {
         let known = self.stalls.remove(&service);
         let copy = copy?;
         let mut stall =
-            known.filter(|stall| stall.copy == copy).unwrap_or(Stall { copy, since: now, told: false });
+            known.filter(|stall| stall.copy == copy).unwrap_or(Stall { copy, since: now, reported: false });
         let waited = now.since(stall.since);
-        let is_news = !stall.told
+        let is_news = !stall.reported
             && waited >= STALLED_AFTER
             && waited.0 - STALLED_AFTER.0 >= self.service(&service)?.spec.min_ready(Micros::ZERO).0;
-        stall.told |= is_news;
+        stall.reported |= is_news;
         self.stalls.insert(service.clone(), stall);
         let replica = ReplicaId { app: self.spec.context.uid, service, index: copy.1 };
         is_news.then_some(HomeNote::Stalled(replica, copy.0, waited))
@@ -344,7 +356,7 @@ impl App {
     /// Returns the index of the replica on which a service's rollout has stalled.
     #[must_use]
     pub fn stalled(&self, service: &ServiceName) -> Option<u32> {
-        self.stalls.get(service).filter(|stall| stall.told).map(|stall| stall.copy.1)
+        self.stalls.get(service).filter(|stall| stall.reported).map(|stall| stall.copy.1)
     }
 
     pub(super) fn replica(&self, service: &ServiceName, index: u32) -> Option<&HomeReplica> {

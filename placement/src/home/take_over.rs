@@ -19,7 +19,7 @@ const LEADS_ANSWER_WITHIN: Micros = Micros::from_secs(1);
 pub enum TakeOverError {
     /// The application's home is alive.
     #[error("its home is alive")]
-    HomeLives,
+    HomeAlive,
     /// This hub already has an application with that name.
     #[error("this hub has an application of that name already")]
     NameTaken,
@@ -37,44 +37,44 @@ impl Home {
         &mut self,
         now: BootTime,
         uid: AppUid,
-        copy: &App,
+        backup: &App,
         out: &mut Vec<HomeOutput>,
     ) -> Result<(), TakeOverError> {
-        let context = &copy.spec.context;
-        if self.watching.others.alive.contains(&copy.epoch.owner) {
-            return Err(TakeOverError::HomeLives);
+        let context = &backup.spec.context;
+        if self.peers.others.alive.contains(&backup.epoch.owner) {
+            return Err(TakeOverError::HomeAlive);
         }
         if self.apps.contains_key(&uid) || self.find(&context.namespace, &context.name).is_some() {
             return Err(TakeOverError::NameTaken);
         }
         let records =
-            wire::encode(&AppRecords(copy.records(uid))).ok().filter(|_| self.apps.len() < APPS_MAX);
+            wire::encode(&AppRecords(backup.records(uid))).ok().filter(|_| self.apps.len() < APPS_MAX);
         let records = Opaque(records.ok_or(TakeOverError::Full)?);
-        let epoch = Epoch { number: copy.epoch.number.saturating_add(1), owner: self.config.id };
+        let epoch = Epoch { number: backup.epoch.number.saturating_add(1), owner: self.config.id };
         self.record(HomeRecord::Restored { app: uid, epoch, records }, out);
         self.note_likely_keepers(uid, out);
         if let Some(app) = self.apps.get_mut(&uid) {
             app.inquiry = Some(Inquiry { until: Some(now + LEADS_ANSWER_WITHIN), ..Inquiry::default() });
         }
-        out.push(HomeOutput::Note(HomeNote::TookOver(uid, context.name.clone(), copy.epoch)));
-        self.work(now, out);
+        out.push(HomeOutput::Note(HomeNote::TookOver(uid, context.name.clone(), backup.epoch)));
+        self.run_full_pass(now, out);
         Ok(())
     }
 
     /// Announces take-overs: at first to all leads, later only to those with an unanswered offer or recall.
     pub(super) fn announce_take_overs(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        if now < self.announces_at {
+        if now < self.next_announcement {
             return;
         }
         for (uid, app) in self.apps.iter().filter(|(_, app)| app.taken_over && !app.retired) {
-            self.announces_at = now + self.config.resend;
+            self.next_announcement = now + self.config.resend;
             let held = app.replicas.values().flat_map(|replica| replica.mandate.iter().chain(&replica.lost));
             let silent: Vec<_> = held
                 .filter(|held| held.recalling || held.accepted.is_none())
                 .map(|held| &held.cluster)
                 .collect();
             for facts in self.clusters.values().filter(|facts| facts.reachable) {
-                if app.is_in_doubt() || silent.contains(&&facts.name) {
+                if app.is_awaiting_keepers() || silent.contains(&&facts.name) {
                     let message = ControlMessage::TakeOver { app: *uid, epoch: app.epoch };
                     out.push(HomeOutput::Send { to: facts.lead, message });
                 }

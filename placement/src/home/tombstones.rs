@@ -35,9 +35,9 @@ impl Tombstones {
 
     /// Returns `true` if a deletion here can be ruled out: it would have left a tombstone, and there is none.
     /// Versions that numbered epochs from 1 kept no tombstones.
-    pub(super) fn rules_out(&self, app: AppUid, epoch: Epoch) -> bool {
+    pub(super) fn rules_out_deletion(&self, app: AppUid, epoch: Epoch) -> bool {
         let oldest = self.by_age.first().filter(|_| self.by_age.len() == TOMBSTONES_MAX);
-        epoch.is_dated() && self.of(app).is_none() && oldest.is_none_or(|(oldest, _)| *oldest < epoch)
+        epoch.is_clock_based() && self.of(app).is_none() && oldest.is_none_or(|(oldest, _)| *oldest < epoch)
     }
 
     /// Returns all tombstones in ascending order of epoch.
@@ -54,11 +54,11 @@ mod tests {
     fn tombstone_that_was_forgotten_or_never_kept_rules_nothing_out() {
         let epoch = |number: u64| Epoch { number: (1 << 34) + number, ..Epoch::default() };
         let mut tombstones = Tombstones::default();
-        assert!(tombstones.rules_out(AppUid(0), epoch(0)));
-        assert!(!tombstones.rules_out(AppUid(0), Epoch { number: 1, ..Epoch::default() }));
+        assert!(tombstones.rules_out_deletion(AppUid(0), epoch(0)));
+        assert!(!tombstones.rules_out_deletion(AppUid(0), Epoch { number: 1, ..Epoch::default() }));
         (0..=TOMBSTONES_MAX as u64).for_each(|number| tombstones.add(AppUid(number.into()), epoch(number)));
         assert_eq!((tombstones.of(AppUid(0)), tombstones.of(AppUid(1))), (None, Some(epoch(1))));
-        assert!(!tombstones.rules_out(AppUid(0), epoch(0)));
-        assert!(tombstones.rules_out(AppUid(u128::MAX), epoch(5)));
+        assert!(!tombstones.rules_out_deletion(AppUid(0), epoch(0)));
+        assert!(tombstones.rules_out_deletion(AppUid(u128::MAX), epoch(5)));
     }
 }

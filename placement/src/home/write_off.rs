@@ -14,13 +14,13 @@ use super::{Home, HomeOutput, HomeRecord};
 const WRITTEN_OFF_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct WrittenOff {
+pub(super) struct WriteOffs {
     /// Clusters that were declared lost and have not been reachable since.
     pub(super) clusters: BTreeSet<ClusterName>,
     pub(super) mandates: BTreeMap<(ReplicaId, MandateId), ClusterName>,
 }
 
-impl WrittenOff {
+impl WriteOffs {
     pub(super) fn add(&mut self, replica: &ReplicaId, mandate: MandateId, cluster: &ClusterName) {
         self.mandates.insert((replica.clone(), mandate), cluster.clone());
         if self.mandates.len() > WRITTEN_OFF_MAX {

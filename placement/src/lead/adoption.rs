@@ -2,7 +2,9 @@
 //! possible; of two, the later one is kept.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
-use codeco_protocol::messages::{AppContext, Held, HeldBrief, HeldPhase, Profile, Replace, RunPhase};
+use codeco_protocol::messages::{
+    AppContext, HeldBrief, HeldPhase, HeldReplica, Profile, ReplacePolicy, RunPhase,
+};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
@@ -17,7 +19,7 @@ impl Lead {
         now: BootTime,
         node: NodeId,
         incarnation: Incarnation,
-        copy: Held,
+        copy: HeldReplica,
         out: &mut Vec<LeadOutput>,
     ) {
         let HeldBrief { replica, token, phase, run } = copy.brief;
@@ -25,8 +27,8 @@ impl Lead {
         // ended.
         if phase == HeldPhase::Reserved
             || (phase == HeldPhase::Stopping && self.was_waited_out(node, token))
-            || self.went_back(&replica, token)
-            || !self.may_take_back(node, &replica, token)
+            || self.was_handed_back(&replica, token)
+            || !self.may_adopt(node, &replica, token)
         {
             return;
         }
@@ -45,7 +47,7 @@ impl Lead {
             let mut spec = copy.spec.clone();
             // This copy has already run since the checkpoint it was given, so the checkpoint is no longer
             // fresh.
-            spec.outlive_checkpoint();
+            spec.mark_checkpoint_stale();
             self.record(
                 LeadRecord::Mandated {
                     replica: replica.clone(),
@@ -59,11 +61,12 @@ impl Lead {
                 out,
             );
             // This mandate is known only from a node's disk, which may be a restored snapshot.
-            self.doubt(&replica, out);
+            self.mark_unconfirmed(&replica, out);
         }
-        let unleased = self.earlier_than(&replica, token).filter(|_| phase == HeldPhase::Committed);
-        if let Some(earlier) = unleased.or_else(|| self.ended_before(&replica, token)) {
-            self.make_way_for_later(&replica, earlier, out);
+        let unleased =
+            self.earlier_autonomous_copy(&replica, token).filter(|_| phase == HeldPhase::Committed);
+        if let Some(earlier) = unleased.or_else(|| self.superseded_fenced_copy(&replica, token)) {
+            self.supersede_copy(&replica, earlier, out);
         }
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
         let same = (mandate.epoch, mandate.mandate) == (token.epoch, token.mandate);
@@ -76,10 +79,10 @@ impl Lead {
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };
             mandate.placed.run = run;
             // The home's permissions applied to another copy, not to this one.
-            (mandate.change.replace, mandate.change.gives_way) = (Replace::Keep, None);
+            (mandate.change.replace, mandate.change.preempt_until) = (ReplacePolicy::Keep, None);
             mandate.search.idle_since = None;
-            mandate.holds.twin_until = BootTime(0);
-            mandate.holds.adrift = false;
+            mandate.holds.clone_wait_until = BootTime(0);
+            mandate.holds.on_missing_node = false;
             mandate.search.last = Some(Placement { token, node, incarnation });
             if run == RunPhase::Waiting && mandate.holds.unconfirmed {
                 mandate.search.returns_to = Some(node);
@@ -98,7 +101,7 @@ impl Lead {
             }
             let name = self.name_of(node);
             out.push(LeadOutput::Note(LeadNote::Adopted(replica.clone(), name, token)));
-            self.tell_home(now, &replica, out);
+            self.report_to_home(now, &replica, out);
         }
         self.close_if_unwanted(now, &replica, out);
     }
@@ -106,7 +109,7 @@ impl Lead {
     /// Returns the held `autonomous` copy if it was placed before `token`. This happens if it was adopted
     /// while the later copy's node was silent. Of two copies that run without a lease, the one placed last
     /// stays.
-    fn earlier_than(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
+    fn earlier_autonomous_copy(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
         let m = self.mandates.get(replica).filter(|m| m.spec.partition == PartitionPolicy::Autonomous)?;
         let same = (m.epoch, m.mandate) == (token.epoch, token.mandate);
         match m.stage {
@@ -117,14 +120,14 @@ impl Lead {
 
     /// Returns the current `fence` copy if it was placed before `token`. The later token proves that it has
     /// ended: it was adopted from a late report or from a rolled-back disk.
-    fn ended_before(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
+    fn superseded_fenced_copy(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
         let m = self.mandates.get(replica).filter(|m| m.placed.fenced && !self.ready)?;
         let same = (m.epoch, m.mandate) == (token.epoch, token.mandate);
         m.stage.placement().filter(|p| same && p.token < token)
     }
 
     /// Records the earlier copy as owed. It keeps serving until the later one is ready.
-    fn make_way_for_later(&mut self, replica: &ReplicaId, earlier: Placement, out: &mut Vec<LeadOutput>) {
+    fn supersede_copy(&mut self, replica: &ReplicaId, earlier: Placement, out: &mut Vec<LeadOutput>) {
         let (node, left) = (earlier.node, replica.clone());
         self.record(LeadRecord::Owed { node, replica: left, token: earlier.token }, out);
         if let Some(mandate) = self.mandates.get_mut(replica) {
@@ -138,15 +141,15 @@ impl Lead {
 
     /// Returns `true` if `node` has a committed copy that this lead wants but does not count as held, and
     /// that may be adopted.
-    pub(super) fn holds_what_may_be_adopted(&self, node: NodeId) -> bool {
+    pub(super) fn has_adoptable_copy(&self, node: NodeId) -> bool {
         self.members.get(&node).into_iter().flat_map(|member| member.held.values()).any(|brief| {
             brief.phase == HeldPhase::Committed
                 && self.mandates.get(&brief.replica).is_some_and(|m| {
                     let same = (m.epoch, m.mandate) == (brief.token.epoch, brief.token.mandate);
-                    let later = self.earlier_than(&brief.replica, brief.token).is_some();
+                    let later = self.earlier_autonomous_copy(&brief.replica, brief.token).is_some();
                     same && !m.recalled && (later || matches!(m.stage, Stage::Idle | Stage::Reserving(_)))
                 })
-                && self.may_take_back(node, &brief.replica, brief.token)
+                && self.may_adopt(node, &brief.replica, brief.token)
         })
     }
 
@@ -156,7 +159,7 @@ impl Lead {
     /// have reported. A node that reports after the takeover has been waited out. Its `fence` copy is
     /// therefore dead, and its token may be older than one that has run since, so the replica is placed
     /// again.
-    fn may_take_back(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
+    fn may_adopt(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
         match self.mandates.get(replica) {
             None => true,
             // Otherwise the outgoing copy would be stopped in favour of itself, or of an earlier copy that
@@ -169,7 +172,7 @@ impl Lead {
             Some(m) if self.ready => !self.needs_lease(m, token),
             // If yet another copy has replaced this one, that copy is later still and will supersede it in
             // turn.
-            Some(_) if self.earlier_than(replica, token).is_some() => true,
+            Some(_) if self.earlier_autonomous_copy(replica, token).is_some() => true,
             Some(m) => {
                 let dead = self.was_waited_out(node, token) && self.needs_lease(m, token);
                 !dead && !self.is_owed(node, replica, token)

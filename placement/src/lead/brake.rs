@@ -21,7 +21,7 @@ pub enum BrakeError {
     NotEngaged,
     /// This lead may not decide now.
     #[error("this lead is not in office now")]
-    NoOffice,
+    NotLeading,
 }
 
 /// The status of an engaged brake, for operators.
@@ -37,15 +37,18 @@ pub struct BrakeState {
 
 impl Member {
     /// Returns the time of the last message from the node or the last lease grant to it, whichever is later.
-    fn last_sign(&self) -> BootTime {
-        self.heard.map_or(self.lease.last_answer(), |heard| heard.max(self.lease.last_answer()))
+    fn last_contact(&self) -> BootTime {
+        self.last_report.map_or(self.lease.last_answer(), |heard| heard.max(self.lease.last_answer()))
     }
 }
 
 impl Mandate {
     /// Returns `true` if the replica must wait for its missing node while the brake is engaged.
     pub(super) fn waits_for_its_node(&self) -> bool {
-        self.holds.adrift && !self.recalled && self.holds.finished.is_none() && self.stage == Stage::Idle
+        self.holds.on_missing_node
+            && !self.recalled
+            && self.holds.finished.is_none()
+            && self.stage == Stage::Idle
     }
 }
 
@@ -54,35 +57,36 @@ impl Lead {
     ///
     /// Nodes that were cut off at the same moment lose their leases at different times. So once the first
     /// node is lost, any node that has been silent for half the wait-out time also counts as missing.
-    pub(super) fn look_at_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    pub(super) fn update_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wait_out = self.config.lease.wait_out();
-        let late = |member: &Member| member.lost || now.since(member.last_sign()).0 >= wait_out.0 / 2;
+        let late = |member: &Member| member.lost || now.since(member.last_contact()).0 >= wait_out.0 / 2;
         let long_gone = |member: &Member| {
             member.lost && member.lost_since.is_some_and(|since| now.since(since) >= BRAKE_WINDOW)
         };
-        let counted = || self.members.iter().filter(|(node, _)| !self.counted_out.contains(node));
-        let missing = Missing { silent: counted().filter(|(_, m)| late(m)).count(), of: counted().count() };
+        let counted = || self.members.iter().filter(|(node, _)| !self.excluded_from_brake.contains(node));
+        let missing =
+            Missing { silent: counted().filter(|(_, m)| late(m)).count(), total: counted().count() };
         let due = counted().any(|(_, m)| m.lost);
         let gone: Vec<NodeId> = counted().filter(|(_, m)| long_gone(m)).map(|(node, _)| *node).collect();
-        match self.brake.look(now, missing, due, wait_out) {
+        match self.brake.update(now, missing, due, wait_out) {
             Some(BrakeChange::Engaged) => out.push(LeadOutput::Note(LeadNote::BrakeEngaged(missing))),
             Some(BrakeChange::Released) => {
-                self.let_go(now);
+                self.resume_held_replicas(now);
                 out.push(LeadOutput::Note(LeadNote::BrakeReleased { by_operator: false }));
             }
             None => {}
         }
         if !self.brake.is_engaged() {
             for node in gone {
-                self.record(LeadRecord::CountedOut { node, out: true }, out);
+                self.record(LeadRecord::ExcludedFromBrake { node, out: true }, out);
             }
         }
     }
 
     /// Makes the brake count a node again after it has returned.
-    pub(super) fn count_in(&mut self, node: NodeId, out: &mut Vec<LeadOutput>) {
-        if self.counted_out.contains(&node) {
-            self.record(LeadRecord::CountedOut { node, out: false }, out);
+    pub(super) fn include_in_brake(&mut self, node: NodeId, out: &mut Vec<LeadOutput>) {
+        if self.excluded_from_brake.contains(&node) {
+            self.record(LeadRecord::ExcludedFromBrake { node, out: false }, out);
         }
     }
 
@@ -92,21 +96,21 @@ impl Lead {
     }
 
     /// Reports, once per replica, that the brake is holding it and why.
-    pub(super) fn tell_held(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let Some((_, Missing { silent, of })) = self.brake.engaged() else { return };
+    pub(super) fn report_held_by_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        let Some((_, Missing { silent, total: of })) = self.brake.engaged() else { return };
         let held: Vec<ReplicaId> = self
             .mandates
             .awake()
-            .filter(|(_, m)| m.waits_for_its_node() && !m.holds.told_held)
+            .filter(|(_, m)| m.waits_for_its_node() && !m.holds.brake_reported)
             .map(|(replica, _)| replica.clone())
             .collect();
         if held.is_empty() {
             return;
         }
-        let usual = self.usual(std::iter::empty());
+        let usual = self.score_scale(std::iter::empty());
         for replica in held {
             let Some(m) = self.mandates.get(&replica) else { continue };
-            let sites = self.sites(now, &m.wanted(&replica, &m.search.refused));
+            let sites = self.sites(now, &m.node_request(&replica, &m.search.refused));
             let ranking = score::rank_nodes(
                 &sites,
                 &m.spec.resources,
@@ -122,7 +126,7 @@ impl Lead {
             let mut decision = self.decision(&replica, ranking, None, None);
             decision.cause = why.clone();
             if let Some(m) = self.mandates.get_mut(&replica) {
-                m.holds.told_held = true;
+                m.holds.brake_reported = true;
             }
             out.push(LeadOutput::Decided(Box::new(decision)));
             out.push(LeadOutput::Note(LeadNote::Unplaceable(replica, why)));
@@ -136,7 +140,7 @@ impl Lead {
     /// [`BrakeError`].
     pub fn release_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) -> Result<usize, BrakeError> {
         if !self.may_act(now) {
-            return Err(BrakeError::NoOffice);
+            return Err(BrakeError::NotLeading);
         }
         if !self.brake.release() {
             return Err(BrakeError::NotEngaged);
@@ -146,23 +150,23 @@ impl Lead {
             .members
             .iter()
             .filter(|(node, m)| {
-                !self.counted_out.contains(node) && (m.lost || now.since(m.last_sign()) >= late)
+                !self.excluded_from_brake.contains(node) && (m.lost || now.since(m.last_contact()) >= late)
             })
             .map(|(node, _)| *node)
             .collect();
         for node in missing {
-            self.record(LeadRecord::CountedOut { node, out: true }, out);
+            self.record(LeadRecord::ExcludedFromBrake { node, out: true }, out);
         }
-        let held = self.let_go(now);
+        let held = self.resume_held_replicas(now);
         out.push(LeadOutput::Note(LeadNote::BrakeReleased { by_operator: true }));
         Ok(held)
     }
 
     /// Makes the replicas held by the brake due for placement. Returns their number.
-    fn let_go(&mut self, now: BootTime) -> usize {
+    fn resume_held_replicas(&mut self, now: BootTime) -> usize {
         let mut held = 0;
-        self.mandates.each_awake(|_, m| {
-            m.holds.told_held = false;
+        self.mandates.for_each_awake(|_, m| {
+            m.holds.brake_reported = false;
             if m.waits_for_its_node() {
                 held += 1;
                 m.search.next_try = now;
@@ -173,9 +177,10 @@ impl Lead {
 
     /// Excludes all other nodes from the brake's count until they report again. Used when an operator
     /// declares most of the cluster gone.
-    pub(crate) fn count_only_itself(&mut self) {
+    pub(crate) fn exclude_others_from_brake(&mut self) {
         self.brake.release();
-        self.counted_out = self.members.keys().copied().filter(|node| *node != self.config.id).collect();
+        self.excluded_from_brake =
+            self.members.keys().copied().filter(|node| *node != self.config.id).collect();
     }
 
     /// The brake, if it is engaged.

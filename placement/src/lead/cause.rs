@@ -9,10 +9,10 @@ pub(super) enum Cause {
     #[default]
     New,
     /// The replica is new, and a node has not answered its reservation.
-    Silent,
+    ReserveTimedOut,
     /// The replica has a node and needs no other.
     Placed,
-    TookOffice,
+    NewLead,
     NodeRefused,
     Rejected,
     NodeRestarted,
@@ -21,7 +21,7 @@ pub(super) enum Cause {
     NodeForgotten,
     Outdated,
     Drained,
-    GaveWay,
+    Preempted,
     Planned,
     MakesRoom,
     Scheduled,
@@ -30,29 +30,29 @@ pub(super) enum Cause {
 impl Cause {
     /// Returns `true` if the replica has never been on a node.
     pub(super) fn is_new(self) -> bool {
-        matches!(self, Self::New | Self::Silent)
+        matches!(self, Self::New | Self::ReserveTimedOut)
     }
 
     /// Returns `true` if the lead stopped the last copy on purpose, so the end of that copy must not
     /// overwrite this cause.
-    pub(super) fn outlasts_the_end(self) -> bool {
-        matches!(self, Self::Outdated | Self::Drained | Self::GaveWay | Self::Scheduled)
+    pub(super) fn is_deliberate_stop(self) -> bool {
+        matches!(self, Self::Outdated | Self::Drained | Self::Preempted | Self::Scheduled)
     }
 
     /// Returns `true` if the next copy replaces one that is gone. It runs the same version until the home
     /// allows an update.
     pub(super) fn keeps_its_version(self) -> bool {
         match self {
-            Self::New | Self::Silent | Self::Outdated | Self::Scheduled | Self::Rejected => false,
+            Self::New | Self::ReserveTimedOut | Self::Outdated | Self::Scheduled | Self::Rejected => false,
             Self::Placed
-            | Self::TookOffice
+            | Self::NewLead
             | Self::NodeRefused
             | Self::NodeRestarted
             | Self::CopyLost
             | Self::NodeLost
             | Self::NodeForgotten
             | Self::Drained
-            | Self::GaveWay
+            | Self::Preempted
             | Self::Planned
             | Self::MakesRoom => true,
         }
@@ -63,9 +63,9 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::New => "new replica",
-            Self::Silent => "node did not answer",
+            Self::ReserveTimedOut => "node did not answer",
             Self::Placed => "placed",
-            Self::TookOffice => "lead took office",
+            Self::NewLead => "lead took office",
             Self::NodeRefused => "node refused",
             Self::Rejected => "rejected by its node",
             Self::NodeRestarted => "node restarted",
@@ -74,7 +74,7 @@ impl fmt::Display for Cause {
             Self::NodeForgotten => "node forgotten",
             Self::Outdated => "specification changed",
             Self::Drained => "node drained",
-            Self::GaveWay => "gave way to a higher class",
+            Self::Preempted => "gave way to a higher class",
             Self::Planned => "a better place was planned",
             Self::MakesRoom => "makes room for others",
             Self::Scheduled => "its time has come",

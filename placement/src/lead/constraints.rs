@@ -18,22 +18,22 @@ use codeco_protocol::demands::{
     ARCH_LABEL, ClusterTraits, Level, PlaceRules, REGION_LABEL, ZONE_LABEL, architecture,
 };
 use codeco_protocol::ids::{NodeId, ReplicaId};
-use codeco_protocol::messages::{AppContext, Demand, NodeFacts, Obstacle};
+use codeco_protocol::messages::{AppContext, Demand, FilterReason, NodeFacts};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::{UNSCHEDULABLE, untolerated};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BitsPerSecond, MilliCpu, MilliWatts};
 use codeco_protocol::workload::ChannelSpec;
 
+use super::free_by_node::FreeByNode;
 use super::links::{Links, usage};
-use super::rooms::Rooms;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::delay::Delay;
 use crate::score::Partner;
 
 /// A replica that needs a node, with its requirements.
 #[derive(Clone, Copy)]
-pub(super) struct Wanted<'a> {
+pub(super) struct NodeRequest<'a> {
     pub(super) replica: &'a ReplicaId,
     pub(super) context: &'a AppContext,
     pub(super) rules: &'a PlaceRules,
@@ -42,20 +42,20 @@ pub(super) struct Wanted<'a> {
     pub(super) resources: &'a Resources,
     pub(super) refused: &'a BTreeSet<NodeId>,
     /// The other replicas of the same bid, with their tentative nodes.
-    pub(super) given: &'a [(&'a ReplicaId, NodeId, &'a Resources)],
+    pub(super) tentative: &'a [(&'a ReplicaId, NodeId, &'a Resources)],
     /// True if its current copy keeps serving until the new one is ready.
-    pub(super) beside: bool,
+    pub(super) overlaps: bool,
     /// True if at most one copy may run at a time (`fence`).
-    pub(super) once: bool,
+    pub(super) fenced: bool,
     /// The generation of its specification, if known.
     pub(super) generation: Option<u64>,
     /// The host ports it needs exclusively. `None` in a bid, which does not list them.
     pub(super) ports: Option<&'a BTreeSet<String>>,
     /// The free resources of each node, if already computed.
-    pub(super) rooms: Option<&'a Rooms>,
+    pub(super) free_by_node: Option<&'a FreeByNode>,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> NodeRequest<'a> {
     /// Creates a request for a replica that is not `fence`, with all optional fields unset.
     pub(super) fn new(
         replica: &'a ReplicaId,
@@ -74,19 +74,23 @@ impl<'a> Wanted<'a> {
             selector,
             resources,
             refused,
-            given,
-            beside,
-            once,
+            tentative: given,
+            overlaps: beside,
+            fenced: once,
             generation,
-            rooms,
+            free_by_node: rooms,
             ports,
         }
     }
 
     /// Creates a request from a home's demand in a bid, before there is a mandate.
-    pub(super) fn of(context: &'a AppContext, demand: &'a Demand, refused: &'a BTreeSet<NodeId>) -> Self {
+    pub(super) fn from_demand(
+        context: &'a AppContext,
+        demand: &'a Demand,
+        refused: &'a BTreeSet<NodeId>,
+    ) -> Self {
         let Demand { replica, resources, node_selector, rules, once } = demand;
-        Self { once: *once, ..Self::new(replica, context, rules, node_selector, resources, refused) }
+        Self { fenced: *once, ..Self::new(replica, context, rules, node_selector, resources, refused) }
     }
 }
 
@@ -111,9 +115,9 @@ pub(super) struct Occupant<'a> {
 pub(super) struct Occupants<'a> {
     /// Copies that their nodes may not have reported yet, in replica order. Excludes those already counted in
     /// `free_by_node`.
-    fresh: Vec<Occupant<'a>>,
+    recent: Vec<Occupant<'a>>,
     /// Precomputed free resources. Used only if the replica has no copy of its own that is counted in them.
-    pub(super) rooms: Option<&'a Rooms>,
+    pub(super) free_by_node: Option<&'a FreeByNode>,
     /// Indexes into `recent`, sorted by node.
     by_node: Vec<(NodeId, usize)>,
     /// Copies of its service on each node.
@@ -123,7 +127,7 @@ pub(super) struct Occupants<'a> {
     /// Copies of its service in each zone, if there is a limit per zone.
     in_zone: BTreeMap<&'a str, u32>,
     /// The placed copies at the other ends of its channels.
-    pub(super) ends: Vec<End<'a>>,
+    pub(super) ends: Vec<ChannelEnd<'a>>,
     /// The node of the copy being replaced.
     pub(super) replaced: Option<NodeId>,
     /// Nodes on which another copy uses one of its host ports, with that port.
@@ -133,7 +137,7 @@ pub(super) struct Occupants<'a> {
 }
 
 /// A placed copy at the other end of a channel.
-pub(super) struct End<'a> {
+pub(super) struct ChannelEnd<'a> {
     node: NodeId,
     facts: Option<&'a NodeFacts>,
     /// Its description for scoring, without the delay, which depends on the candidate node.
@@ -145,7 +149,7 @@ impl Occupants<'_> {
     pub(super) fn on(&self, node: NodeId) -> impl Iterator<Item = &Occupant<'_>> {
         let from = self.by_node.partition_point(|(other, _)| *other < node);
         let there = self.by_node[from..].iter().take_while(move |(other, _)| *other == node);
-        there.map(move |(_, at)| &self.fresh[*at])
+        there.map(move |(_, at)| &self.recent[*at])
     }
 
     /// Copies of the same service on a node.
@@ -154,9 +158,9 @@ impl Occupants<'_> {
     }
 }
 
-impl End<'_> {
+impl ChannelEnd<'_> {
     /// Returns this end as a partner for scoring, with the delay from `node`.
-    pub(super) fn seen_from(&self, node: NodeId, member: &Member) -> Partner {
+    pub(super) fn partner_from(&self, node: NodeId, member: &Member) -> Partner {
         let delay = Delay::between_nodes((node, member.facts.as_ref()), (self.node, self.facts));
         Partner { delay, ..self.partner.clone() }
     }
@@ -211,9 +215,9 @@ pub(super) fn label<'a>(facts: &'a NodeFacts, key: &str) -> Option<&'a str> {
 
 impl Lead {
     /// Collects all real and tentative copies other than the replica's own, and the values derived from them.
-    pub(super) fn occupants<'a>(&'a self, wanted: &Wanted<'a>) -> Occupants<'a> {
+    pub(super) fn occupants<'a>(&'a self, wanted: &NodeRequest<'a>) -> Occupants<'a> {
         let context = wanted.context;
-        let given = wanted.given.iter().map(|(replica, node, resources)| Occupant {
+        let given = wanted.tentative.iter().map(|(replica, node, resources)| Occupant {
             replica,
             node: *node,
             token: None,
@@ -226,14 +230,14 @@ impl Lead {
         // reservations.
         let seen = |other: Occupant<'a>| {
             let present = other.replica == wanted.replica && !other.outgoing;
-            match (present, wanted.beside) {
+            match (present, wanted.overlaps) {
                 (true, false) => None,
                 (true, true) => Some(Occupant { outgoing: true, ..other }),
                 (false, _) => Some(other),
             }
         };
         let has_copy = |m: &Mandate| m.stage.placement().is_some() || m.change.outgoing.is_some();
-        let rooms = wanted.rooms.filter(|_| !self.mandates.get(wanted.replica).is_some_and(has_copy));
+        let rooms = wanted.free_by_node.filter(|_| !self.mandates.get(wanted.replica).is_some_and(has_copy));
         let counted = rooms.is_none().then(|| copies_of(self.mandates.awake()).filter_map(seen));
         let fresh: Vec<Occupant<'a>> = counted.into_iter().flatten().chain(given.clone()).collect();
         let mut by_node: Vec<(NodeId, usize)> =
@@ -248,11 +252,11 @@ impl Lead {
             in_cluster: 0,
             in_zone: BTreeMap::new(),
             ends: self.ends(wanted, &of_app),
-            replaced: self.to_be_replaced(wanted.replica),
+            replaced: self.outgoing_node(wanted.replica),
             links: self.links(wanted, &of_app),
             ports_taken: self.ports_taken(wanted),
-            rooms,
-            fresh,
+            free_by_node: rooms,
+            recent: fresh,
         };
         let same = |other: &&Occupant<'_>| other.replica.service == wanted.replica.service && !other.outgoing;
         for copy in of_app.iter().filter(same) {
@@ -267,7 +271,7 @@ impl Lead {
         placed
     }
 
-    fn ports_taken<'a>(&'a self, wanted: &Wanted<'a>) -> BTreeMap<NodeId, &'a str> {
+    fn ports_taken<'a>(&'a self, wanted: &NodeRequest<'a>) -> BTreeMap<NodeId, &'a str> {
         let mut taken = BTreeMap::new();
         let Some(ports) = wanted.ports.filter(|ports| !ports.is_empty()) else { return taken };
         for (replica, m) in self.mandates.iter().filter(|(replica, _)| *replica != wanted.replica) {
@@ -279,7 +283,7 @@ impl Lead {
     }
 
     /// The placed partners of the replica's channels.
-    fn ends<'a>(&'a self, wanted: &Wanted<'_>, of_app: &[Occupant<'_>]) -> Vec<End<'a>> {
+    fn ends<'a>(&'a self, wanted: &NodeRequest<'_>, of_app: &[Occupant<'_>]) -> Vec<ChannelEnd<'a>> {
         let service = &wanted.replica.service;
         let mut ends = Vec::new();
         for channel in &wanted.context.channels {
@@ -293,7 +297,7 @@ impl Lead {
                     channel: channel.name.as_str().into(),
                     other: format!("{other} on {}", self.name_of(end.node)).into(),
                 };
-                ends.push(End { node: end.node, facts, partner });
+                ends.push(ChannelEnd { node: end.node, facts, partner });
             }
         }
         ends
@@ -301,10 +305,10 @@ impl Lead {
 
     /// Returns `true` if `copy` will be placed again near `wanted`, and so does not constrain its placement.
     /// The home marks whole services as followers, but their up-to-date copies stay where they are.
-    fn will_follow(&self, wanted: &Wanted<'_>, copy: &ReplicaId) -> bool {
+    fn will_follow(&self, wanted: &NodeRequest<'_>, copy: &ReplicaId) -> bool {
         // A change to a service's placement rules also gives its followers a new generation.
         let newest = wanted.generation.unwrap_or(u64::MAX);
-        let is_outdated = |m: &Mandate| m.placed.generation < m.talk.newest.max(newest);
+        let is_outdated = |m: &Mandate| m.placed.generation < m.reporting.newest_generation.max(newest);
         wanted.rules.followers.contains(&copy.service) && self.mandates.get(copy).is_some_and(is_outdated)
     }
 
@@ -317,29 +321,29 @@ impl Lead {
     }
 
     /// Returns the first constraint, other than resources and labels, that rules out the node.
-    pub(super) fn demand_obstacle(
+    pub(super) fn constraint_filter(
         &self,
-        wanted: &Wanted<'_>,
+        wanted: &NodeRequest<'_>,
         node: NodeId,
         member: &Member,
         placed: &Occupants<'_>,
-    ) -> Option<Obstacle> {
+    ) -> Option<FilterReason> {
         let facts = member.facts.as_ref()?;
-        unsuitable(wanted, facts)
+        node_property_filter(wanted, facts)
             .or_else(|| spread(wanted, node, facts, placed))
             .or_else(|| {
-                Some(Obstacle::Other(format!("host port {} is taken", placed.ports_taken.get(&node)?)))
+                Some(FilterReason::Other(format!("host port {} is taken", placed.ports_taken.get(&node)?)))
             })
             .or_else(|| power(wanted, facts))
-            .or_else(|| self.link_obstacle(node, placed.links.as_ref()?))
+            .or_else(|| self.link_filter(node, placed.links.as_ref()?))
     }
 
     /// Returns a filter reason if the uplink lacks `wanted` bandwidth for `replica`.
-    pub(super) fn uplink_obstacle(&self, replica: &ReplicaId, wanted: BitsPerSecond) -> Option<Obstacle> {
+    pub(super) fn uplink_filter(&self, replica: &ReplicaId, wanted: BitsPerSecond) -> Option<FilterReason> {
         let others = self.uplink_reserved(Some(replica));
         let free = self.config.uplink.map(|capacity| capacity.saturating_sub(others));
         let link = format!("uplink of {}", self.config.cluster);
-        free.is_none_or(|free| wanted > free).then_some(Obstacle::Link { link, wanted, free })
+        free.is_none_or(|free| wanted > free).then_some(FilterReason::Link { link, wanted, free })
     }
 
     fn uplink_reserved(&self, except: Option<&ReplicaId>) -> BitsPerSecond {
@@ -355,9 +359,9 @@ impl Lead {
     /// Returns `rules` as far as they can be granted to a replica that already has a node. Its uplink
     /// reservation grows only if there is room on the uplink and on the node links of all its copies,
     /// including an outgoing one.
-    pub(super) fn granted(&self, replica: &ReplicaId, rules: PlaceRules) -> PlaceRules {
+    pub(super) fn grantable_rules(&self, replica: &ReplicaId, rules: PlaceRules) -> PlaceRules {
         let Some(m) = self.mandates.get(replica) else { return rules };
-        if m.present().is_none() || rules.uplink <= m.rules.uplink {
+        if m.current_copy().is_none() || rules.uplink <= m.rules.uplink {
             return rules;
         }
         let placed: Vec<Occupant<'_>> = self.placed().collect();
@@ -371,8 +375,8 @@ impl Lead {
             let before: BitsPerSecond = before.get(at).copied().unwrap_or_default();
             after.get(at).copied().unwrap_or_default().saturating_sub(before)
         };
-        let fits = self.uplink_obstacle(replica, rules.uplink).is_none()
-            && after.keys().all(|at| self.lacking_link(*at, &before, more(at)).is_none());
+        let fits = self.uplink_filter(replica, rules.uplink).is_none()
+            && after.keys().all(|at| self.link_shortage(*at, &before, more(at)).is_none());
         if fits { rules } else { PlaceRules { uplink: m.rules.uplink, ..rules } }
     }
 
@@ -441,11 +445,16 @@ impl Lead {
 }
 
 /// Returns a filter reason if one more copy on `node` would exceed the service's spread limits.
-fn spread(wanted: &Wanted<'_>, node: NodeId, facts: &NodeFacts, placed: &Occupants<'_>) -> Option<Obstacle> {
+fn spread(
+    wanted: &NodeRequest<'_>,
+    node: NodeId,
+    facts: &NodeFacts,
+    placed: &Occupants<'_>,
+) -> Option<FilterReason> {
     let limits = &wanted.rules.spread;
     let reached = |place: &str, name: &str, there: u32, most: Option<u32>| {
         let most = most.filter(|most| there >= *most)?;
-        Some(Obstacle::Spread { place: format!("{place}{name}"), there, most })
+        Some(FilterReason::Spread { place: format!("{place}{name}"), present: there, max: most })
     };
     reached("node", "", placed.copies_on(node), limits.per_node)
         // Other replicas of the same bid may go to other clusters; the home decides how many come here.
@@ -454,7 +463,7 @@ fn spread(wanted: &Wanted<'_>, node: NodeId, facts: &NodeFacts, placed: &Occupan
             let most = limits.per_zone?;
             // A node without a zone label could be in any zone, so it does not count as a zone of its own.
             let Some(zone) = label(facts, ZONE_LABEL) else {
-                return Some(Obstacle::Label { key: ZONE_LABEL.into(), value: "(any)".into() });
+                return Some(FilterReason::Label { key: ZONE_LABEL.into(), value: "(any)".into() });
             };
             let inside = placed.in_zone.get(zone).copied().unwrap_or(0);
             let elsewhere =
@@ -464,9 +473,9 @@ fn spread(wanted: &Wanted<'_>, node: NodeId, facts: &NodeFacts, placed: &Occupan
 }
 
 /// Returns a filter reason if the node's own properties rule it out, regardless of other copies.
-fn unsuitable(wanted: &Wanted<'_>, facts: &NodeFacts) -> Option<Obstacle> {
-    if wanted.once && facts.traits.unfenced {
-        return Some(Obstacle::Unfenced);
+fn node_property_filter(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> Option<FilterReason> {
+    if wanted.fenced && facts.traits.unfenced {
+        return Some(FilterReason::Unfenced);
     }
     let demands = &wanted.context.demands;
     taint(facts, wanted.rules)
@@ -476,10 +485,10 @@ fn unsuitable(wanted: &Wanted<'_>, facts: &NodeFacts) -> Option<Obstacle> {
 }
 
 /// Returns the node's labels that the selector refers to.
-pub(super) fn labels_asked_for(wanted: &Wanted<'_>, facts: &NodeFacts) -> BTreeMap<String, String> {
+pub(super) fn selected_labels(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> BTreeMap<String, String> {
     let asked = |(key, has): &(String, String)| {
         let (_, value) = wanted.selector.iter().find(|(one, _)| one == key)?;
-        Some((key.clone(), if is_same(key, has, value) { value } else { has }.clone()))
+        Some((key.clone(), if label_matches(key, has, value) { value } else { has }.clone()))
     };
     let met = wanted
         .selector
@@ -490,20 +499,20 @@ pub(super) fn labels_asked_for(wanted: &Wanted<'_>, facts: &NodeFacts) -> BTreeM
 
 /// Compares label values. Released agents label their architecture with Rust's name for it and existing
 /// manifests select by that, so both names match.
-fn is_same(key: &str, has: &str, wanted: &str) -> bool {
+fn label_matches(key: &str, has: &str, wanted: &str) -> bool {
     has == wanted || (key == ARCH_LABEL && architecture(has) == architecture(wanted))
 }
 
 /// Returns `true` if the node meets the selector and all constraints that do not depend on other replicas.
-pub(super) fn suits(wanted: &Wanted<'_>, facts: &NodeFacts) -> bool {
+pub(super) fn is_eligible(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> bool {
     has_labels(wanted.selector, facts)
-        && unsuitable(wanted, facts).is_none()
+        && node_property_filter(wanted, facts).is_none()
         && power(wanted, facts).is_none()
 }
 
 /// Like `is_eligible`, for a home's demand.
-pub(crate) fn takes(context: &AppContext, demand: &Demand, facts: &NodeFacts) -> bool {
-    suits(&Wanted::of(context, demand, &BTreeSet::new()), facts)
+pub(crate) fn is_eligible_for_demand(context: &AppContext, demand: &Demand, facts: &NodeFacts) -> bool {
+    is_eligible(&NodeRequest::from_demand(context, demand, &BTreeSet::new()), facts)
 }
 
 /// Checks a node against the labels and the affinity of a selector.
@@ -512,28 +521,28 @@ pub(crate) fn has_labels(selector: &[(String, String)], facts: &NodeFacts) -> bo
         |key: &str| label(facts, key).map(|has| if key == ARCH_LABEL { architecture(has) } else { has });
     selector.iter().all(|(key, value)| match key.as_str() {
         NODE_AFFINITY => meets_affinity(value, read),
-        _ => label(facts, key).is_some_and(|has| is_same(key, has, value)),
+        _ => label(facts, key).is_some_and(|has| label_matches(key, has, value)),
     })
 }
 
-fn level(field: &str, wanted: Level, declared: Option<Level>) -> Option<Obstacle> {
+fn level(field: &str, wanted: Level, declared: Option<Level>) -> Option<FilterReason> {
     // The levels None and Low need no declaration by the node.
     if wanted <= Level::Low || declared.is_some_and(|declared| declared >= wanted) {
         return None;
     }
-    Some(Obstacle::Level { field: field.to_owned(), wanted, declared })
+    Some(FilterReason::Level { field: field.to_owned(), wanted, declared })
 }
 
-fn taint(facts: &NodeFacts, rules: &PlaceRules) -> Option<Obstacle> {
+fn taint(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
     let taint = untolerated(&facts.taints, &rules.tolerations)?;
     Some(if taint.key == UNSCHEDULABLE {
-        Obstacle::Cordoned
+        FilterReason::Cordoned
     } else {
-        Obstacle::Other(format!("node has the taint {taint}, which its pod spec does not tolerate"))
+        FilterReason::Other(format!("node has the taint {taint}, which its pod spec does not tolerate"))
     })
 }
 
-fn region(facts: &NodeFacts, rules: &PlaceRules) -> Option<Obstacle> {
+fn region(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
     let allowed = &rules.regions;
     if allowed.is_empty() {
         return None;
@@ -542,11 +551,11 @@ fn region(facts: &NodeFacts, rules: &PlaceRules) -> Option<Obstacle> {
     if region.is_some_and(|region| allowed.iter().any(|one| one == region)) {
         return None;
     }
-    Some(Obstacle::Region { region: region.map(str::to_owned), allowed: allowed.clone() })
+    Some(FilterReason::Region { region: region.map(str::to_owned), allowed: allowed.clone() })
 }
 
-fn power(wanted: &Wanted<'_>, facts: &NodeFacts) -> Option<Obstacle> {
+fn power(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> Option<FilterReason> {
     let most = wanted.rules.power_max?;
     let draws = power_of(facts, wanted.resources.cpu);
-    draws.is_none_or(|draws| draws > most).then_some(Obstacle::Power { draws, most })
+    draws.is_none_or(|draws| draws > most).then_some(FilterReason::Power { draws, max: most })
 }

@@ -16,35 +16,37 @@ const PAUSE_MIN: Micros = Micros::from_millis(100);
 
 /// A replica's permission to run, based on contact with its home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum RunPermission {
     /// The home has answered recently, or no contact is required.
     Allowed,
     /// A new lead has asked the home and briefly waits for the answer. Meanwhile it neither grants nor stops
     /// anything.
-    Awaited,
+    Pending,
     /// The home's last answer is too old, or it has not confirmed the mandate since a cold start.
-    Over,
+    Expired,
 }
 
 impl Lead {
-    pub(super) fn standing(&self, now: BootTime, m: &Mandate) -> Standing {
+    pub(super) fn run_permission(&self, now: BootTime, m: &Mandate) -> RunPermission {
         // A copy that was started without a lease keeps running; only its successor waits for confirmation.
         if m.holds.unconfirmed && (m.placed.fenced || !matches!(m.stage, Stage::Held(_))) {
-            return Standing::Over;
+            return RunPermission::Expired;
         }
         let Some(limit) = m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence) else {
-            return Standing::Allowed;
+            return RunPermission::Allowed;
         };
         match self.contacts.get(&m.home.owner).and_then(|contact| contact.until(limit)) {
-            Some(until) if now < until => Standing::Allowed,
-            None if now < self.office_since + Micros(self.config.lease.duration.0 / 4) => Standing::Awaited,
-            _ => Standing::Over,
+            Some(until) if now < until => RunPermission::Allowed,
+            None if now < self.leading_since + Micros(self.config.lease.duration.0 / 4) => {
+                RunPermission::Pending
+            }
+            _ => RunPermission::Expired,
         }
     }
 
     /// Returns the send time of the last request that `home` has answered.
     #[must_use]
-    pub fn home_asked(&self, home: MemberId) -> Option<BootTime> {
+    pub fn last_home_contact(&self, home: MemberId) -> Option<BootTime> {
         self.contacts.get(&home).and_then(|contact| contact.until(Micros(0)))
     }
 
@@ -53,12 +55,12 @@ impl Lead {
         self.members.get(&node).into_iter().flat_map(|member| member.held.values()).any(|brief| {
             let mandate = self.mandates.get(&brief.replica);
             brief.phase == HeldPhase::Committed
-                && mandate.is_some_and(|m| self.standing(now, m) == Standing::Awaited)
+                && mandate.is_some_and(|m| self.run_permission(now, m) == RunPermission::Pending)
         })
     }
 
     /// Sends contact requests to the homes of replicas that have a `lost_after` limit.
-    pub(super) fn ask_homes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    pub(super) fn send_contact_requests(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let mut homes: std::collections::BTreeMap<MemberId, Micros> = std::collections::BTreeMap::new();
         for (_, m) in self.mandates.awake() {
             if let Some(limit) = m.spec.lost_after {
@@ -70,18 +72,18 @@ impl Lead {
         for (home, limit) in homes {
             let pause = Micros((limit.0 / 5).clamp(PAUSE_MIN.0, PAUSE_MAX.0));
             let nonce = self.next_nonce;
-            if self.contacts.entry(home).or_default().ask(now, nonce, pause) {
+            if self.contacts.entry(home).or_default().try_request(now, nonce, pause) {
                 self.next_nonce += 1;
-                let allowance = Micros(self.lease_in_force().wait_out().0 + self.config.resend.0);
+                let allowance = Micros(self.effective_lease().wait_out().0 + self.config.resend.0);
                 self.send(home, ControlMessage::Watch { nonce, term: self.term, allowance }, out);
             }
         }
     }
 
     /// Handles a message from a home other than a contact answer.
-    pub(super) fn home_spoke(&mut self, now: BootTime, home: MemberId) {
+    pub(super) fn on_home_message(&mut self, now: BootTime, home: MemberId) {
         if let Some(contact) = self.contacts.get_mut(&home) {
-            contact.spoke(now, PAUSE_MIN);
+            contact.on_other_message(now, PAUSE_MIN);
         }
     }
 
@@ -107,24 +109,24 @@ impl Lead {
                 }
             }
         }
-        if self.contacts.get_mut(&from).is_some_and(|contact| contact.answered(nonce)) {
-            self.mandates.each_awake(|replica, m| {
+        if self.contacts.get_mut(&from).is_some_and(|contact| contact.on_answer(nonce)) {
+            self.mandates.for_each_awake(|replica, m| {
                 if m.home.owner == from && !m.holds.unconfirmed && std::mem::take(&mut m.holds.suspended) {
                     m.search.next_try = now;
-                    out.push(LeadOutput::Note(LeadNote::HomeHeard(replica.clone())));
+                    out.push(LeadOutput::Note(LeadNote::HomeBack(replica.clone())));
                 }
             });
         }
     }
 
     /// Stops replicas whose home has been silent beyond their limit. Their mandates are kept.
-    pub(super) fn stop_the_unheard(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    pub(super) fn suspend_without_contact(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let over: Vec<ReplicaId> = self
             .mandates
             .awake()
             // During a takeover, a node that has not reported yet may still confirm the mandate.
             .filter(|(_, m)| self.ready || !m.holds.unconfirmed)
-            .filter(|(_, m)| !m.holds.suspended && self.standing(now, m) == Standing::Over)
+            .filter(|(_, m)| !m.holds.suspended && self.run_permission(now, m) == RunPermission::Expired)
             .map(|(replica, _)| replica.clone())
             .collect();
         for replica in over {
@@ -147,7 +149,7 @@ impl Lead {
     }
 
     /// Returns the time at which the next permission to run expires.
-    pub(super) fn next_end(&self) -> Option<BootTime> {
+    pub(super) fn next_permission_expiry(&self) -> Option<BootTime> {
         let is_bound = |m: &Mandate| !m.holds.suspended && m.spec.partition == PartitionPolicy::Fence;
         let ends = self.mandates.awake().filter(|(_, m)| is_bound(m));
         ends.filter_map(|(_, m)| self.contacts.get(&m.home.owner)?.until(m.spec.lost_after?)).min()

@@ -13,10 +13,10 @@ pub enum ForgetError {
     Itself,
     /// This lead may not decide now.
     #[error("this lead is not in office now")]
-    NoOffice,
+    NotLeading,
     /// The node still requests leases.
     #[error("it still answers: it asked for a lease {0} ago; stop its agent first")]
-    Answers(Micros),
+    StillAlive(Micros),
     /// The node's copies may still be running.
     #[error("what it runs may still run: its lease has not been waited out")]
     NotWaitedOut,
@@ -40,26 +40,26 @@ impl Lead {
             return Err(ForgetError::Itself);
         }
         if !self.may_act(now) {
-            return Err(ForgetError::NoOffice);
+            return Err(ForgetError::NotLeading);
         }
-        self.wait_out_the_lost(now, out);
+        self.detect_lost_nodes(now, out);
         let Some(member) = self.members.get(&node) else { return Ok(()) };
         let name = member.name.clone();
         if !member.lost {
-            let since = member.heard.map(|heard| now.since(heard));
+            let since = member.last_report.map(|heard| now.since(heard));
             if let Some(since) = since.filter(|since| since.0 < self.config.lease.duration.0 / 2) {
-                return Err(ForgetError::Answers(since));
+                return Err(ForgetError::StillAlive(since));
             }
             if !forced {
                 return Err(ForgetError::NotWaitedOut);
             }
-            self.takeover.waited_out(node);
-            self.forget_twins(node);
+            self.takeover.on_waited_out(node);
+            self.cancel_clone_waits(node);
             self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
         }
         self.record(LeadRecord::Forgotten { node }, out);
         // Neither a takeover nor a replica waits for this node any more.
-        self.takeover.reported(node);
+        self.takeover.on_reported(node);
         let left: Vec<ReplicaId> = self
             .mandates
             .iter()
@@ -68,10 +68,10 @@ impl Lead {
             .collect();
         for replica in left {
             if let Some(mandate) = self.mandates.get_mut(&replica) {
-                mandate.stage.waited_out(node);
-                mandate.holds.adrift = false;
+                mandate.stage.on_waited_out(node);
+                mandate.holds.on_missing_node = false;
             }
-            self.after_end(now, &replica, Cause::NodeForgotten, out);
+            self.after_attempt(now, &replica, Cause::NodeForgotten, out);
         }
         out.push(LeadOutput::Note(LeadNote::Forgotten(name)));
         Ok(())

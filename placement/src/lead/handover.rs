@@ -11,33 +11,36 @@ use super::{Lead, LeadOutput, LeadRecord, Mandate};
 
 /// The latest checkpoint reference left by a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Left {
+pub(super) struct StoredCheckpoint {
     pub(super) reference: Reference,
     /// The first copy that was given this checkpoint, or was about to be. For any later copy it is not fresh,
     /// since this one may have run.
-    pub(super) next: Option<Token>,
+    pub(super) given_to: Option<Token>,
 }
 
-impl Left {
+impl StoredCheckpoint {
     /// Reads the checkpoint that a home or a node included in a specification.
-    pub(super) fn told(spec: &WorkloadSpec) -> Option<Self> {
+    pub(super) fn from_spec(spec: &WorkloadSpec) -> Option<Self> {
         let Checkpoint { reference, fresh } = spec.checkpoint()?;
-        Some(Self { reference, next: (!fresh).then(Token::default) })
+        Some(Self { reference, given_to: (!fresh).then(Token::default) })
     }
 
     /// Marks the checkpoint as not fresh: a copy may have run since it was made.
-    pub(super) fn outlived(self) -> Self {
-        Self { next: self.next.or_else(|| Some(Token::default())), ..self }
+    pub(super) fn into_stale(self) -> Self {
+        Self { given_to: self.given_to.or_else(|| Some(Token::default())), ..self }
     }
 
     pub(super) fn record(&self, replica: &ReplicaId, home: MemberId) -> LeadRecord {
         let (replica, reference) = (replica.clone(), self.reference.clone());
-        LeadRecord::Left { replica, home, reference, next: self.next }
+        LeadRecord::Checkpoint { replica, home, reference, given_to: self.given_to }
     }
 
     /// Returns the checkpoint to give to the copy with `token`.
     fn checkpoint(&self, token: Option<Token>) -> Checkpoint {
-        Checkpoint { reference: self.reference.clone(), fresh: self.next.is_none() || self.next == token }
+        Checkpoint {
+            reference: self.reference.clone(),
+            fresh: self.given_to.is_none() || self.given_to == token,
+        }
     }
 }
 
@@ -45,8 +48,8 @@ impl Mandate {
     /// Returns the specification for the copy with `token`, including the checkpoint left by earlier copies.
     pub(super) fn spec_for(&self, token: Token) -> WorkloadSpec {
         let mut spec = self.spec.clone();
-        if let Some(left) = &self.left {
-            spec.hand_over(&left.checkpoint(Some(token)));
+        if let Some(left) = &self.checkpoint {
+            spec.set_checkpoint(&left.checkpoint(Some(token)));
         }
         spec
     }
@@ -80,23 +83,36 @@ impl Lead {
             return;
         }
         if is_last || is_owed || has_it {
-            self.keep_left(&replica, token, &Left { reference, next: (!is_last).then_some(token) }, out);
+            self.store_checkpoint(
+                &replica,
+                token,
+                &StoredCheckpoint { reference, given_to: (!is_last).then_some(token) },
+                out,
+            );
         }
         self.send(from, ControlMessage::Taken { term: self.term, replica, token }, out);
     }
 
     /// Journals the checkpoint left by `token`, unless a later one is known.
-    fn keep_left(&mut self, replica: &ReplicaId, token: Token, left: &Left, out: &mut Vec<LeadOutput>) {
+    fn store_checkpoint(
+        &mut self,
+        replica: &ReplicaId,
+        token: Token,
+        left: &StoredCheckpoint,
+        out: &mut Vec<LeadOutput>,
+    ) {
         let given = (token.epoch, token.mandate);
         let back = self.handed_back.get(&(replica.clone(), token.epoch.owner));
         let known = match self.mandates.get(replica) {
             // A checkpoint that came with a later mandate may be older or newer than this one, so it is kept.
-            Some(m) => ((m.epoch, m.mandate) == given || m.left.is_none()).then_some(&m.left),
+            Some(m) => ((m.epoch, m.mandate) == given || m.checkpoint.is_none()).then_some(&m.checkpoint),
             None => back.filter(|back| (back.epoch, back.mandate) == given).map(|back| &back.left),
         };
         let Some(known) = known else { return };
         // The checkpoint a copy was given is always older than the one it leaves.
-        let is_older = |known: &Left| left.next.is_none() || known.next.is_some_and(|next| next <= token);
+        let is_older = |known: &StoredCheckpoint| {
+            left.given_to.is_none() || known.given_to.is_some_and(|next| next <= token)
+        };
         if known.as_ref() == Some(left) || !known.as_ref().is_none_or(is_older) {
             return;
         }
@@ -108,14 +124,14 @@ impl Lead {
     }
 
     /// Gives a new mandate without a checkpoint the one that arrived here too late to reach its home.
-    pub(super) fn inherit_left(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        let Some(home) = self.mandates.get(replica).filter(|m| m.left.is_none()).map(|m| m.epoch.owner)
+    pub(super) fn inherit_checkpoint(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        let Some(home) = self.mandates.get(replica).filter(|m| m.checkpoint.is_none()).map(|m| m.epoch.owner)
         else {
             return;
         };
         if let Some(left) = self.handed_back.get(&(replica.clone(), home)).and_then(|back| back.left.clone())
         {
-            self.record(left.outlived().record(replica, home), out);
+            self.record(left.into_stale().record(replica, home), out);
         }
     }
 
@@ -123,8 +139,8 @@ impl Lead {
     /// copy may run and leave no checkpoint of its own.
     pub(super) fn hand_over(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(replica) else { return };
-        if let Some(left) = m.left.clone().filter(|left| left.next.is_none()) {
-            let left = Left { next: Some(token), ..left };
+        if let Some(left) = m.checkpoint.clone().filter(|left| left.given_to.is_none()) {
+            let left = StoredCheckpoint { given_to: Some(token), ..left };
             self.record(left.record(replica, m.epoch.owner), out);
         }
     }

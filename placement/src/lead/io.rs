@@ -23,7 +23,7 @@ pub struct LeadConfig {
     /// The length of leases, and their margins.
     pub lease: LeaseConfig,
     /// The initial and minimum timeout for a reservation. The timeout grows if nodes answer late.
-    pub answer_within: Micros,
+    pub reserve_timeout_min: Micros,
     /// Time between repeats of an unanswered order.
     pub resend: Micros,
     /// The time an accepted replica may stay without a node before its mandate is handed back, provided that
@@ -46,7 +46,7 @@ impl LeadConfig {
             id,
             cluster,
             lease,
-            answer_within: Micros(Micros::from_secs(1).0.min(lease.duration.0)),
+            reserve_timeout_min: Micros(Micros::from_secs(1).0.min(lease.duration.0)),
             resend: Micros::from_millis(300),
             hand_back_after: Micros::from_secs(5),
             uplink: None,
@@ -60,10 +60,10 @@ impl LeadConfig {
 #[derive(Debug, Clone, PartialEq)]
 pub enum LeadInput {
     /// Starts leading in a term that was won. A term that is not above all known terms is ignored.
-    TakeOffice(Term),
+    StartTerm(Term),
     /// Like `StartTerm`, for a member that has seen no term since it started: the whole cluster may have been
     /// off.
-    TakeOfficeCold(Term),
+    StartTermCold(Term),
     /// The end of the lead's own lease, as granted by the voters.
     OwnLease(BootTime),
     /// A control message of an authenticated member: a node of this cluster, or a home.
@@ -105,7 +105,7 @@ pub enum LeadOutput {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeadNote {
     /// A term has begun.
-    TookOffice(Term),
+    TermStarted(Term),
     /// Every member has reported or was waited out, so the lead makes decisions again.
     Ready(Term),
     /// A node enrolled for the first time.
@@ -127,7 +127,7 @@ pub enum LeadNote {
     /// A copy is being preempted for the named replica of a higher class.
     Preempted(ReplicaId, NodeName, String),
     /// A planned move to a node is skipped, for the given reason.
-    Stays(ReplicaId, NodeName, String),
+    MoveSkipped(ReplicaId, NodeName, String),
     /// A copy unknown to this lead was found and adopted.
     Adopted(ReplicaId, NodeName, Token),
     /// A replica has a new home. Its running copy is not affected.
@@ -146,7 +146,7 @@ pub enum LeadNote {
     /// A replica that has become `fence` waits for a lost node, which may run it without a lease.
     AwaitsNode(ReplicaId, NodeName),
     /// The home answers again, so the replica may run.
-    HomeHeard(ReplicaId),
+    HomeBack(ReplicaId),
     /// Most nodes went missing at once. Their replicas wait for them and are not moved.
     BrakeEngaged(Missing),
     /// The brake was released.

@@ -6,11 +6,11 @@
 //! runs missed in an outage are made up by a single one.
 
 use codeco_protocol::ids::ReplicaId;
-use codeco_protocol::messages::{Leaving, RunPhase};
+use codeco_protocol::messages::{DrainOutlook, RunPhase};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, WallTime};
 
-use super::replace::Told;
+use super::replace::HomeReport;
 use super::{Cause, Lead, LeadOutput, Mandate};
 use crate::attempt::Stage;
 
@@ -33,18 +33,19 @@ impl Mandate {
     }
 
     /// Returns the report to the home for a finished job that has no copy.
-    pub(super) fn told_at_rest(&self) -> Option<Told> {
+    pub(super) fn finished_job_report(&self) -> Option<HomeReport> {
         self.holds.finished.filter(|_| self.stage == Stage::Idle)?;
         let none = || {
             (Token { epoch: self.epoch, mandate: self.mandate, ..Token::default() }, super::unknown_node())
         };
-        let (token, node) = self.talk.told.as_ref().map_or_else(none, |told| (told.token, told.node.clone()));
-        Some(Told {
+        let (token, node) =
+            self.reporting.last_report.as_ref().map_or_else(none, |told| (told.token, told.node.clone()));
+        Some(HomeReport {
             token,
             node,
             generation: self.spec.generation,
             run: RunPhase::Finished,
-            leaving: Leaving::No,
+            leaving: DrainOutlook::NotDraining,
         })
     }
 }
@@ -55,14 +56,19 @@ impl Lead {
     }
 
     /// Makes a newly specified scheduled job wait for its first scheduled time.
-    pub(super) fn await_first_time(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+    pub(super) fn wait_for_first_run(
+        &mut self,
+        now: BootTime,
+        replica: &ReplicaId,
+        out: &mut Vec<LeadOutput>,
+    ) {
         if let Some(m) = self.mandates.get(replica).filter(|m| m.spec.schedule().is_some()) {
-            self.record(m.finished_mark(replica, Some(self.wall(now))), out);
+            self.record(m.finished_marker(replica, Some(self.wall(now))), out);
         }
     }
 
     /// Journals the jobs that have ended, and restarts those whose scheduled time has come.
-    pub(super) fn tend_jobs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    pub(super) fn update_jobs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wall = self.wall(now);
         let news = |(replica, m): (&ReplicaId, &Mandate)| {
             let Some(since) = m.holds.finished else {
@@ -77,7 +83,7 @@ impl Lead {
         let news: Vec<_> = self.mandates.awake().filter_map(news).collect();
         for (replica, since) in news {
             let Some(m) = self.mandates.get(&replica) else { continue };
-            self.record(m.finished_mark(&replica, since), out);
+            self.record(m.finished_marker(&replica, since), out);
             if let Some(m) = self.mandates.get_mut(&replica).filter(|_| since.is_none()) {
                 (m.search.cause, m.search.next_try, m.search.idle_since) = (Cause::Scheduled, now, None);
                 // The previous run's copy was kept until now, for its log.

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{AppName, AppUid, Namespace, NodeId, ReplicaId};
-use codeco_protocol::messages::{AppContext, Leaving};
+use codeco_protocol::messages::{AppContext, DrainOutlook};
 use codeco_protocol::units::BitsPerSecond;
 
 use super::constraints::copies_of;
 use super::links::usage;
-use super::usual::Demand;
+use super::score_scale::AppDemand;
 use super::{Mandate, is_available};
 use crate::attempt::Stage;
 
@@ -29,15 +29,15 @@ pub(super) struct Mandates {
     /// Applications by name, and the number of their mandates.
     names: BTreeMap<(Namespace, AppName, AppUid), usize>,
     /// Cached totals of the applications whose mandates are all at rest.
-    at_rest: BTreeMap<AppUid, Sums>,
+    at_rest: BTreeMap<AppUid, AppTotals>,
     /// The bandwidth that the applications in `at_rest` reserve on each node's link.
     reserved: BTreeMap<NodeId, u128>,
 }
 
 /// Totals over the replicas of an application.
 #[derive(Debug, Clone)]
-struct Sums {
-    demand: Demand,
+struct AppTotals {
+    demand: AppDemand,
     reserved: BTreeMap<NodeId, BitsPerSecond>,
 }
 
@@ -53,9 +53,9 @@ impl Mandate {
     /// checked here.
     pub(super) fn is_at_rest(&self) -> bool {
         let Stage::Held(p) = self.stage else { return false };
-        let knows = self.talk.told.as_ref().is_some_and(|told| {
+        let knows = self.reporting.last_report.as_ref().is_some_and(|told| {
             (told.token, told.run, told.generation, told.leaving)
-                == (p.token, self.placed.run, self.placed.generation, Leaving::No)
+                == (p.token, self.placed.run, self.placed.generation, DrainOutlook::NotDraining)
         });
         knows
             && is_available(self.placed.run)
@@ -63,7 +63,7 @@ impl Mandate {
             // A scheduled job stays awake to wait for its next run.
             && (self.holds.finished.is_none() || self.spec.schedule().is_none())
             && self.change.outgoing.is_none()
-            && self.change.gives_way.is_none()
+            && self.change.preempt_until.is_none()
             // A mandate with `lost_after` stays awake, because its home is polled.
             && self.spec.lost_after.is_none()
             && !(self.recalled || self.holds.suspended || self.holds.unconfirmed || self.holds.unleased || self.is_outdated())
@@ -86,17 +86,17 @@ impl Mandates {
 
     /// Iterates over all mandates, in replica order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
-        in_order(self.awake(), self.resting.values().flatten())
+        merge_sorted(self.awake(), self.resting.values().flatten())
     }
 
     /// Iterates over the mandates of one application, in replica order.
     pub(super) fn of_app(&self, app: AppUid) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
         let [awake, resting] = [&self.awake, &self.resting].map(|apps| apps.get(&app).into_iter().flatten());
-        in_order(awake, resting)
+        merge_sorted(awake, resting)
     }
 
     /// Iterates over the mandates with the same service and index in other applications of the same name.
-    pub(super) fn namesakes(
+    pub(super) fn with_same_name(
         &self,
         replica: &ReplicaId,
         context: &AppContext,
@@ -113,7 +113,7 @@ impl Mandates {
     }
 
     /// Calls `act` on each awake mandate.
-    pub(super) fn each_awake(&mut self, mut act: impl FnMut(&ReplicaId, &mut Mandate)) {
+    pub(super) fn for_each_awake(&mut self, mut act: impl FnMut(&ReplicaId, &mut Mandate)) {
         self.awake.values_mut().flatten().for_each(|(replica, m)| act(replica, m));
     }
 
@@ -125,7 +125,7 @@ impl Mandates {
 
     /// Modifies a mandate, and wakes it only if it is no longer at rest. `change` must not alter its demands
     /// or its node.
-    pub(super) fn tell(&mut self, replica: &ReplicaId, change: impl FnOnce(&mut Mandate)) {
+    pub(super) fn update_in_place(&mut self, replica: &ReplicaId, change: impl FnOnce(&mut Mandate)) {
         let awake = self.awake.get_mut(&replica.app).and_then(|all| all.get_mut(replica));
         if let Some(m) = awake {
             change(m);
@@ -172,7 +172,7 @@ impl Mandates {
     }
 
     /// Wakes all mandates that match `which`.
-    pub(super) fn wake_those(&mut self, which: impl Fn(&Mandate) -> bool) {
+    pub(super) fn wake_matching(&mut self, which: impl Fn(&Mandate) -> bool) {
         let which: Vec<ReplicaId> =
             self.iter().filter(|(_, m)| which(m)).map(|(replica, _)| replica.clone()).collect();
         which.iter().for_each(|replica| self.wake(replica));
@@ -190,7 +190,7 @@ impl Mandates {
     }
 
     /// Puts to rest the mandates that need no work. `rests` must confirm that their nodes need none either.
-    pub(super) fn let_rest(&mut self, rests: impl Fn(&ReplicaId, &Mandate) -> bool) {
+    pub(super) fn put_to_rest(&mut self, rests: impl Fn(&ReplicaId, &Mandate) -> bool) {
         let Self { awake, resting, at_rest, reserved, .. } = self;
         awake.retain(|app, replicas| {
             let found = replicas.extract_if(.., |replica, m| m.is_at_rest() && rests(replica, m));
@@ -203,7 +203,7 @@ impl Mandates {
             }
             if let Some(all) = resting.get(app) {
                 let copies: Vec<_> = copies_of(all.iter()).collect();
-                let sums = Sums { demand: Demand::of(all.iter()), reserved: usage(copies.iter()) };
+                let sums = AppTotals { demand: AppDemand::of(all.iter()), reserved: usage(copies.iter()) };
                 for (node, bandwidth) in &sums.reserved {
                     *reserved.entry(*node).or_default() += u128::from(bandwidth.0);
                 }
@@ -219,7 +219,7 @@ impl Mandates {
     }
 
     /// Iterates over the cached demands of the applications that are entirely at rest.
-    pub(super) fn demands_at_rest(&self) -> impl Iterator<Item = (AppUid, &Demand)> {
+    pub(super) fn demands_at_rest(&self) -> impl Iterator<Item = (AppUid, &AppDemand)> {
         self.at_rest.iter().map(|(app, sums)| (*app, &sums.demand))
     }
 
@@ -246,7 +246,7 @@ fn name_of(replica: &ReplicaId, m: &Mandate) -> (Namespace, AppName, AppUid) {
 }
 
 /// Merges two iterators that are sorted by replica.
-fn in_order<'a>(
+fn merge_sorted<'a>(
     some: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
     others: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
 ) -> impl Iterator<Item = (&'a ReplicaId, &'a Mandate)> {

@@ -1,12 +1,12 @@
 //! Nodes of the cluster: enrolment, leases, reports, loss and return.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
-use codeco_protocol::messages::{ControlMessage, Held, HeldBrief, HeldPhase, NodeFacts, Told};
+use codeco_protocol::messages::{ControlMessage, HeldBrief, HeldPhase, HeldReplica, NodeFacts, ReportOrder};
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::contact::Standing;
+use super::contact::RunPermission;
 use super::{Cause, HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, NODES_MAX};
 use crate::attempt::Stage;
 use crate::lease::LeadLease;
@@ -18,15 +18,15 @@ pub(super) struct LeaseRequest {
     pub(super) incarnation: Incarnation,
     pub(super) facts: Option<NodeFacts>,
     pub(super) held: Vec<HeldBrief>,
-    pub(super) told: Told,
+    pub(super) order: ReportOrder,
 }
 
 /// A node's full report of its copies, sent for a new term.
 pub(super) struct Report {
     pub(super) term: Term,
     pub(super) facts: NodeFacts,
-    pub(super) held: Vec<Held>,
-    pub(super) told: Told,
+    pub(super) held: Vec<HeldReplica>,
+    pub(super) order: ReportOrder,
 }
 
 impl Lead {
@@ -37,7 +37,7 @@ impl Lead {
         request: LeaseRequest,
         out: &mut Vec<LeadOutput>,
     ) {
-        let LeaseRequest { nonce, term_seen, incarnation, facts, held, told } = request;
+        let LeaseRequest { nonce, term_seen, incarnation, facts, held, order } = request;
         if let Some(facts) = &facts
             && !self.enrol(now, from, facts, out)
         {
@@ -47,21 +47,21 @@ impl Lead {
         // requests a report below.
         let known = self.members.get(&from).and_then(|member| member.facts.as_ref());
         let is_known = facts.is_some() || known.is_some_and(|known| known.incarnation == incarnation);
-        if !term_seen.is_believed() {
+        if !term_seen.is_plausible_report() {
             // Adopting such a high term would leave no term numbers for later leads.
             return;
         }
         if term_seen > self.term {
             // Another lead was elected after this one. Only the voters can decide whether that term has
             // ended.
-            self.needs_term(term_seen, out);
+            self.request_new_term(term_seen, out);
             return;
         }
         if is_known {
-            self.hear(now, from, facts, held, told, out);
+            self.update_member(now, from, facts, held, order, out);
         }
         let reported = self.members.get(&from).and_then(|member| member.reported);
-        if reported != Some(incarnation) || term_seen != self.term || self.holds_what_may_be_adopted(from) {
+        if reported != Some(incarnation) || term_seen != self.term || self.has_adoptable_copy(from) {
             // No lease is granted until the node has reported its copies in this term. A returning copy that
             // is still wanted is also adopted from a report, because only a report includes its generation.
             if let Some(member) = self.members.get_mut(&from) {
@@ -75,13 +75,13 @@ impl Lead {
             // The node will ask again; its current lease stays valid meanwhile.
             return;
         }
-        let revoke = self.settle_held(now, from, out);
+        let revoke = self.reconcile_node(now, from, out);
         let Some(member) = self.members.get_mut(&from) else { return };
-        member.lease.answered(now);
+        member.lease.on_grant_sent(now);
         if std::mem::take(&mut member.lost) {
             out.push(LeadOutput::Note(LeadNote::NodeBack(member.name.clone())));
         }
-        self.count_in(from, out);
+        self.include_in_brake(from, out);
         let grant = ControlMessage::LeaseGrant {
             nonce,
             term: self.term,
@@ -98,24 +98,24 @@ impl Lead {
         report: Report,
         out: &mut Vec<LeadOutput>,
     ) {
-        let Report { term, facts, held, told } = report;
+        let Report { term, facts, held, order } = report;
         if term != self.term || !self.enrol(now, from, &facts, out) {
             return;
         }
         let incarnation = facts.incarnation;
         let briefs = held.iter().map(|h| h.brief.clone()).collect();
-        self.hear(now, from, Some(facts), briefs, told, out);
-        self.note_fenced(from, &held);
-        self.close_what_a_report_disproves(from, &held, now, out);
+        self.update_member(now, from, Some(facts), briefs, order, out);
+        self.update_fenced_copies(from, &held);
+        self.end_unreported_copies(from, &held, now, out);
         for copy in held {
             self.adopt_unknown(now, from, incarnation, copy, out);
         }
         if let Some(member) = self.members.get_mut(&from) {
             member.reported = Some(incarnation);
         }
-        self.takeover.reported(from);
-        self.count_in(from, out);
-        let revoke = self.settle_held(now, from, out);
+        self.takeover.on_reported(from);
+        self.include_in_brake(from, out);
+        let revoke = self.reconcile_node(now, from, out);
         for (replica, token) in revoke {
             self.send(from, ControlMessage::Close { term: self.term, replica, token }, out);
         }
@@ -142,22 +142,23 @@ impl Lead {
     }
 
     /// Updates a node's state from its lease request or report. `facts` is `None` if they are unchanged.
-    fn hear(
+    fn update_member(
         &mut self,
         now: BootTime,
         node: NodeId,
         facts: Option<NodeFacts>,
         held: Vec<HeldBrief>,
-        told: Told,
+        order: ReportOrder,
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(member) = self.members.get_mut(&node) else { return };
         let as_before = held.len() == member.held.len()
             && held.iter().all(|brief| member.held.get(&brief.replica) == Some(brief));
-        self.stirred |= facts.is_some() || !as_before || member.refused_with.is_some() || member.lost;
-        if told.is_before(member.told) {
+        self.needs_reconcile |=
+            facts.is_some() || !as_before || member.free_at_refusal.is_some() || member.lost;
+        if order.is_before(member.order) {
             // A newer message from this node has already been handled.
-            member.heard = Some(now);
+            member.last_report = Some(now);
             return;
         }
         if let Some(facts) = facts.as_ref().filter(|facts| facts.name != member.name) {
@@ -169,12 +170,12 @@ impl Lead {
         let Some(member) = self.members.get_mut(&node) else { return };
         if facts.as_ref().is_some_and(|facts| facts.draining != member.is_draining()) {
             let is_there = |m: &Mandate| m.stage.placement().is_some_and(|p| p.node == node);
-            self.mandates.wake_those(is_there);
+            self.mandates.wake_matching(is_there);
         }
         member.facts = facts.or(member.facts.take());
-        member.told = told;
-        member.heard = Some(now);
-        member.refused_with = None;
+        member.order = order;
+        member.last_report = Some(now);
+        member.free_at_refusal = None;
         if !as_before {
             let held = held.into_iter().map(|h| (h.replica.clone(), h)).collect();
             let before = std::mem::replace(&mut member.held, held);
@@ -182,9 +183,9 @@ impl Lead {
             before.values().filter(|of| !listed(of)).for_each(|of| self.mandates.wake(&of.replica));
         }
         for (replica, brief) in &member.held {
-            self.mandates.tell(replica, |mandate| {
+            self.mandates.update_in_place(replica, |mandate| {
                 if mandate.stage.placement().is_some_and(|p| p.token == brief.token) {
-                    mandate.hear_run(now, brief.run, told);
+                    mandate.update_run_phase(now, brief.run, order);
                 }
             });
         }
@@ -193,10 +194,10 @@ impl Lead {
     /// Ends the attempts of older terms that a report omits. A report made in this term proves their end,
     /// because the node now rejects orders of older terms. It proves nothing about this term's copies, even
     /// if it comes from another incarnation, since it may have been delayed.
-    fn close_what_a_report_disproves(
+    fn end_unreported_copies(
         &mut self,
         node: NodeId,
-        held: &[Held],
+        held: &[HeldReplica],
         now: BootTime,
         out: &mut Vec<LeadOutput>,
     ) {
@@ -211,8 +212,8 @@ impl Lead {
             })
             .collect();
         for (replica, token) in gone {
-            self.wait_out_twin(&replica);
-            self.attempt_ended(now, &replica, token, Cause::CopyLost, out);
+            self.wait_out_original_node(&replica);
+            self.on_attempt_ended(now, &replica, token, Cause::CopyLost, out);
         }
         let settled: Vec<ReplicaId> = self
             .owed
@@ -229,7 +230,7 @@ impl Lead {
 
     /// Returns `true` if a copy that is being or has been replaced should stop now. A `fence` copy stops at
     /// once. Any other stops when its replacement is ready, so that one copy always serves.
-    pub(super) fn is_to_go(&self, replica: &ReplicaId, token: Token) -> bool {
+    pub(super) fn should_stop(&self, replica: &ReplicaId, token: Token) -> bool {
         self.mandates.get(replica).is_none_or(|m| {
             self.needs_lease(m, token)
                 || m.recalled
@@ -240,7 +241,7 @@ impl Lead {
     }
 
     /// Compares a node's copies with the desired state. Returns the tokens to stop on that node.
-    fn settle_held(
+    fn reconcile_node(
         &mut self,
         now: BootTime,
         node: NodeId,
@@ -248,12 +249,12 @@ impl Lead {
     ) -> Vec<(ReplicaId, Token)> {
         let Some(member) = self.members.get(&node) else { return Vec::new() };
         let held: Vec<HeldBrief> = member.held.values().cloned().collect();
-        self.ask_again_about_unlisted(now, node);
+        self.recheck_unlisted(now, node);
         let mut revoke = self.owed_and_unlisted(node);
         for brief in held {
             let (replica, token) = (brief.replica, brief.token);
             let owed = self.is_owed(node, &replica, token);
-            if brief.phase == HeldPhase::Reserved && owed && self.is_to_go(&replica, token) {
+            if brief.phase == HeldPhase::Reserved && owed && self.should_stop(&replica, token) {
                 // This attempt was abandoned while its Commit was in flight. It must be closed before the
                 // Commit arrives, or it would start under the lease being granted now.
                 revoke.push((replica, token));
@@ -263,16 +264,17 @@ impl Lead {
                 continue;
             }
             let Some(mandate) = self.mandates.get(&replica) else {
-                if owed || self.went_back(&replica, token) {
+                if owed || self.was_handed_back(&replica, token) {
                     revoke.push((replica, token));
                 }
                 continue;
             };
-            if self.standing(now, mandate) == Standing::Over {
+            if self.run_permission(now, mandate) == RunPermission::Expired {
                 revoke.push((replica, token));
                 continue;
             }
-            if mandate.stage.placement().is_none_or(|p| p.token != token) && self.is_to_go(&replica, token) {
+            if mandate.stage.placement().is_none_or(|p| p.token != token) && self.should_stop(&replica, token)
+            {
                 let name = self.name_of(node);
                 out.push(LeadOutput::Note(LeadNote::Revoked(replica.clone(), name, token)));
                 revoke.push((replica, token));
@@ -290,15 +292,15 @@ impl Lead {
         let listed = |replica, token| member.held.get(replica).is_some_and(|h| h.token == token);
         let unlisted = owed
             .iter()
-            .filter(|(replica, token)| !listed(*replica, **token) && self.is_to_go(replica, **token));
+            .filter(|(replica, token)| !listed(*replica, **token) && self.should_stop(replica, **token));
         unlisted.map(|(replica, token)| (replica.clone(), *token)).collect()
     }
 
     /// Rechecks held copies that their node does not list. Such a copy was committed after the list was sent,
     /// or may be gone. The node's answer to a repeated Commit decides this, as does a new report.
-    fn ask_again_about_unlisted(&mut self, now: BootTime, node: NodeId) {
+    fn recheck_unlisted(&mut self, now: BootTime, node: NodeId) {
         let Some(member) = self.members.get_mut(&node) else { return };
-        self.mandates.each_awake(|replica, mandate| {
+        self.mandates.for_each_awake(|replica, mandate| {
             if let Stage::Held(p) = mandate.stage
                 && p.node == node
                 && member.held.get(replica).is_none_or(|h| h.token != p.token)
@@ -317,7 +319,7 @@ impl Lead {
     }
 
     /// Resends `Fence` to the members that have not reported in this term.
-    pub(super) fn fence_the_silent(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    pub(super) fn fence_unreported(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let due: Vec<NodeId> = self
             .members
             .iter()
@@ -333,7 +335,7 @@ impl Lead {
     }
 
     /// Marks as lost the members whose lease has certainly expired.
-    pub(super) fn wait_out_the_lost(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    pub(super) fn detect_lost_nodes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let lost: Vec<NodeId> = self
             .members
             .iter()
@@ -341,13 +343,13 @@ impl Lead {
             .filter(|(_, member)| !member.lost && member.lease.is_waited_out(now, &self.config.lease))
             // A node that has just reported is alive and about to request a lease.
             .filter(|(_, member)| {
-                let since = member.heard.map(|heard| now.since(heard));
+                let since = member.last_report.map(|heard| now.since(heard));
                 member.reported.is_none() || since.is_none_or(|since| since >= self.config.lease.wait_out())
             })
             .map(|(node, _)| *node)
             .collect();
         for node in lost {
-            self.takeover.waited_out(node);
+            self.takeover.on_waited_out(node);
             if self.waited_out.get(&node).is_none_or(|known| *known < self.term) {
                 self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
             }
@@ -356,17 +358,17 @@ impl Lead {
             member.lost_since = Some(now);
             member.next_fence = now + self.config.resend;
             out.push(LeadOutput::Note(LeadNote::NodeLost(member.name.clone())));
-            self.leave_behind(now, node, out);
+            self.abandon_copies_on(now, node, out);
         }
         let config = self.config.lease;
         let present = self.members.values().filter(|member| !member.lost);
         let next = present.map(|member| member.lease.waited_out_at(&config)).min();
-        self.loses_at = next.unwrap_or(now + config.wait_out()).max(self.inherited_leases_end);
-        self.look_at_brake(now, out);
+        self.next_loss_check = next.unwrap_or(now + config.wait_out()).max(self.inherited_leases_end);
+        self.update_brake(now, out);
     }
 
     /// Records every copy on a lost node as owed, and frees its replica to be placed again.
-    fn leave_behind(&mut self, now: BootTime, node: NodeId, out: &mut Vec<LeadOutput>) {
+    fn abandon_copies_on(&mut self, now: BootTime, node: NodeId, out: &mut Vec<LeadOutput>) {
         let copies: Vec<(ReplicaId, Token, bool)> = self
             .mandates
             .iter()
@@ -378,7 +380,7 @@ impl Lead {
                 (!waits).then(|| (replica.clone(), p.token, m.stage.may_run()))
             })
             .collect();
-        self.mandates.each_awake(|_, mandate| {
+        self.mandates.for_each_awake(|_, mandate| {
             // An outgoing copy on this node is now an ordinary owed copy, which may be adopted when the node
             // returns.
             mandate.change.outgoing =
@@ -389,30 +391,30 @@ impl Lead {
                 self.record(LeadRecord::Owed { node, replica: replica.clone(), token }, out);
             }
             if let Some(mandate) = self.mandates.get_mut(&replica) {
-                mandate.stage.waited_out(node);
-                mandate.holds.adrift |= may_run;
-                mandate.holds.told_held = false;
+                mandate.stage.on_waited_out(node);
+                mandate.holds.on_missing_node |= may_run;
+                mandate.holds.brake_reported = false;
             }
-            self.after_end(now, &replica, Cause::NodeLost, out);
+            self.after_attempt(now, &replica, Cause::NodeLost, out);
         }
     }
 
     /// Prunes an oversized history of handed-back mandates. Once every member has reported in this term,
     /// entries of older terms are obsolete: their copies are gone, and late offers carry an old term. If all
     /// entries are of this term, a new term is requested.
-    pub(super) fn forget_settled_history(&mut self, out: &mut Vec<LeadOutput>) {
+    pub(super) fn prune_history(&mut self, out: &mut Vec<LeadOutput>) {
         if self.handed_back.len() <= HISTORY_MAX || !self.ready || !self.takeover.all_reported() {
             return;
         }
         if self.handed_back.values().any(|back| back.term < self.term) {
             self.record(LeadRecord::HistoryForgotten, out);
         } else {
-            self.needs_term(self.term, out);
+            self.request_new_term(self.term, out);
         }
     }
 
     /// Returns `true` if the mandate of `token`, or a newer one for the replica, has been handed back.
-    pub(super) fn went_back(&self, replica: &ReplicaId, token: Token) -> bool {
+    pub(super) fn was_handed_back(&self, replica: &ReplicaId, token: Token) -> bool {
         self.handed_back
             .get(&(replica.clone(), token.epoch.owner))
             .is_some_and(|back| (back.epoch, back.mandate) >= (token.epoch, token.mandate))

@@ -1,28 +1,30 @@
 //! The lead: the one member that makes placement decisions inside its cluster.
 //!
 //! Contract for the shell: as with the ledger, feed inputs through [`Lead::handle`] and carry out the outputs
-//! in order. Recover with [`Lead::recover`], then feed [`LeadInput::TakeOffice`]: a lead that restarts is a
+//! in order. Recover with [`Lead::recover`], then feed [`LeadInput::StartTerm`]: a lead that restarts is a
 //! new lead, with a new term.
 //!
 //! The lead's `send` only queues a message. The elector ([`super::election::elector`]) holds back the lead's
 //! outputs until a majority of the voters has stored every [`LeadOutput::Journal`] before them.
 
 mod adoption;
-mod answers;
+mod bid_hints;
 mod brake;
 mod cause;
-mod cold;
+mod clones;
+mod cold_start;
 mod constraints;
 mod contact;
-mod foreseen;
 mod forget;
+mod free_by_node;
 mod handover;
-mod in_force;
+mod held_back;
 mod io;
 mod jobs;
+mod lease_rules;
 mod links;
 mod mandates;
-mod marks;
+mod markers;
 mod members;
 mod names;
 mod offers;
@@ -30,15 +32,13 @@ mod placing;
 mod preempt;
 mod record;
 mod replace;
-mod rooms;
+mod retries;
+mod score_scale;
 mod state;
 mod survey;
 mod transfer;
-mod twins;
 mod unmet;
 mod unplaceable;
-mod usual;
-mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +49,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use super::advice::Advice;
 use super::attempt::Stage;
-use super::brake::{Brake, Pace};
+use super::brake::{Brake, StepLimiter};
 use super::contact::ClusterContact;
 use super::lease::LeadLease;
 use super::takeover::Takeover;
@@ -57,14 +57,14 @@ use super::takeover::Takeover;
 pub use brake::{BrakeError, BrakeState};
 use cause::Cause;
 pub use constraints::power_of;
-pub(crate) use constraints::{has_labels, takes};
+pub(crate) use constraints::{has_labels, is_eligible_for_demand};
 pub use forget::ForgetError;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub use preempt::Preemption;
 pub use record::LeadRecord;
 pub(crate) use replace::is_available;
 use state::HandedBack;
-pub use state::{Mandate, Member, Placed};
+pub use state::{Mandate, Member, PlacedCopy};
 pub use transfer::{TRANSFERS_MAX, Transfer, TransferError};
 
 /// Maximum number of mandates in a cluster.
@@ -82,7 +82,7 @@ pub const NODES_MAX: usize = 4_096;
 pub struct Lead {
     config: LeadConfig,
     term: Term,
-    in_office: bool,
+    is_leader: bool,
     ready: bool,
     own_lease: BootTime,
     takeover: Takeover,
@@ -99,31 +99,31 @@ pub struct Lead {
     waited_out: BTreeMap<NodeId, Term>,
     brake: Brake,
     /// Rate limit for moving replicas off lost nodes.
-    moves: Pace,
+    move_limiter: StepLimiter,
     transfers: transfer::Transfers,
-    unmet: unmet::Unmet,
-    made_room: preempt::MadeRoom,
-    foreseen: foreseen::Foreseen,
+    unmet: unmet::UnmetDemands,
+    made_room: preempt::FreedRoom,
+    bid_hints: bid_hints::BidHints,
     /// Nodes that the brake ignores until they report again: missing for long, or declared gone by an
     /// operator.
-    counted_out: BTreeSet<NodeId>,
+    excluded_from_brake: BTreeSet<NodeId>,
     attempts: u64,
     /// The current timeout for reservations.
-    patience: Micros,
+    reserve_timeout: Micros,
     /// Contact state for the homes of replicas that have a `lost_after` limit.
     contacts: BTreeMap<MemberId, ClusterContact>,
     next_nonce: u64,
-    office_since: BootTime,
+    leading_since: BootTime,
     /// Sequence number of this process's next report to a home.
-    said: u64,
+    report_sequence: u64,
     advice: Advice,
     /// True if the last input did more than renew a lease, so `reconcile` must run.
-    stirred: bool,
+    needs_reconcile: bool,
     /// The time of the last `reconcile` pass.
-    looked_at: BootTime,
+    reconciled_at: BootTime,
     /// The earliest time at which a member's lease can be waited out.
-    loses_at: BootTime,
-    longest_lease: marks::LongestLease,
+    next_loss_check: BootTime,
+    longest_lease: markers::LongestLease,
     /// End of the leases that earlier leads may have granted.
     inherited_leases_end: BootTime,
     /// The next round of reminders to homes: its time, and the mandates to skip.
@@ -131,39 +131,39 @@ pub struct Lead {
 }
 
 impl Lead {
-    /// Restores a lead from its journal. It makes no decisions until [`LeadInput::TakeOffice`].
+    /// Restores a lead from its journal. It makes no decisions until [`LeadInput::StartTerm`].
     #[must_use]
     pub fn recover(config: LeadConfig, records: &[LeadRecord]) -> Self {
         let mut lead = Self {
-            patience: config.answer_within,
+            reserve_timeout: config.reserve_timeout_min,
             config,
             term: Term::default(),
-            in_office: false,
+            is_leader: false,
             ready: false,
             own_lease: BootTime(0),
             takeover: Takeover::default(),
-            said: 0,
+            report_sequence: 0,
             members: BTreeMap::new(),
             mandates: mandates::Mandates::default(),
             handed_back: BTreeMap::new(),
             owed: BTreeMap::new(),
             waited_out: BTreeMap::new(),
             brake: Brake::default(),
-            moves: Pace::default(),
+            move_limiter: StepLimiter::default(),
             transfers: transfer::Transfers::default(),
-            unmet: unmet::Unmet::default(),
-            made_room: preempt::MadeRoom::default(),
-            foreseen: foreseen::Foreseen::default(),
-            counted_out: BTreeSet::new(),
+            unmet: unmet::UnmetDemands::default(),
+            made_room: preempt::FreedRoom::default(),
+            bid_hints: bid_hints::BidHints::default(),
+            excluded_from_brake: BTreeSet::new(),
             attempts: 0,
             advice: Advice::default(),
             contacts: BTreeMap::new(),
             next_nonce: 0,
-            office_since: BootTime(0),
-            stirred: true,
-            looked_at: BootTime(0),
-            loses_at: BootTime(0),
-            longest_lease: marks::LongestLease::default(),
+            leading_since: BootTime(0),
+            needs_reconcile: true,
+            reconciled_at: BootTime(0),
+            next_loss_check: BootTime(0),
+            longest_lease: markers::LongestLease::default(),
             inherited_leases_end: BootTime(0),
             reminders: (BootTime(0), 0),
         };
@@ -184,26 +184,26 @@ impl Lead {
             // The forecaster has stopped sending advice.
             self.advice = Advice::default();
         }
-        let mut stirred = false;
+        let mut needs_reconcile = false;
         for input in inputs {
-            self.take(now, input, out);
-            stirred |= self.stirred;
+            self.handle_input(now, input, out);
+            needs_reconcile |= self.needs_reconcile;
         }
         // Most messages only renew a lease. For those, timers are left to the next tick; otherwise the lead's
         // cost would be quadratic in the cluster's size.
-        if stirred && self.may_act(now) {
-            self.work(now, out);
+        if needs_reconcile && self.may_act(now) {
+            self.reconcile(now, out);
         }
-        debug_assert!(self.places_once(), "a mandate has at most one open attempt");
+        debug_assert!(self.reservations_are_current(), "a mandate has at most one open attempt");
     }
 
-    fn take(&mut self, now: BootTime, input: LeadInput, out: &mut Vec<LeadOutput>) {
-        self.stirred = true;
+    fn handle_input(&mut self, now: BootTime, input: LeadInput, out: &mut Vec<LeadOutput>) {
+        self.needs_reconcile = true;
         match input {
-            LeadInput::TakeOffice(term) => self.take_office(now, term, out),
-            LeadInput::TakeOfficeCold(term) => {
-                self.take_office(now, term, out);
-                self.doubt_all(out);
+            LeadInput::StartTerm(term) => self.start_term(now, term, out),
+            LeadInput::StartTermCold(term) => {
+                self.start_term(now, term, out);
+                self.mark_all_unconfirmed(out);
             }
             LeadInput::OwnLease(until) => self.own_lease = until,
             LeadInput::Advice(advice) => self.advice = advice,
@@ -212,13 +212,13 @@ impl Lead {
                 if self.may_act(now) {
                     // Detect lost nodes first, so that the message is not handled as if they were still
                     // alive.
-                    if now >= self.loses_at {
-                        self.wait_out_the_lost(now, out);
+                    if now >= self.next_loss_check {
+                        self.detect_lost_nodes(now, out);
                     }
-                    self.stirred = !matches!(message, ControlMessage::LeaseRequest { .. });
+                    self.needs_reconcile = !matches!(message, ControlMessage::LeaseRequest { .. });
                     let before = out.len();
                     self.handle_message(now, from, message, out);
-                    self.stirred |= !out[before..].iter().all(is_plain_grant);
+                    self.needs_reconcile |= !out[before..].iter().all(is_plain_grant);
                 }
             }
             LeadInput::Clock(wall) => self.config.booted = WallTime(wall.0.saturating_sub(now.0 / 1_000)),
@@ -227,29 +227,29 @@ impl Lead {
     }
 
     fn may_act(&self, now: BootTime) -> bool {
-        self.in_office && now < self.own_lease
+        self.is_leader && now < self.own_lease
     }
 
     /// Stops deciding in the current term, and asks the elector for a term greater than `above`.
-    fn needs_term(&mut self, above: Term, out: &mut Vec<LeadOutput>) {
-        self.in_office = false;
+    fn request_new_term(&mut self, above: Term, out: &mut Vec<LeadOutput>) {
+        self.is_leader = false;
         out.push(LeadOutput::NeedsTerm(above.max(self.term)));
     }
 
-    fn take_office(&mut self, now: BootTime, term: Term, out: &mut Vec<LeadOutput>) {
+    fn start_term(&mut self, now: BootTime, term: Term, out: &mut Vec<LeadOutput>) {
         if term <= self.term {
             return;
         }
         self.term = term;
         out.push(LeadOutput::Journal(LeadRecord::Term(self.term)));
-        self.in_office = true;
+        self.is_leader = true;
         // Contact with homes does not carry over from an earlier term.
         self.contacts.clear();
-        self.office_since = now;
-        self.inherited_leases_end = now + self.lease_in_force().wait_out();
+        self.leading_since = now;
+        self.inherited_leases_end = now + self.effective_lease().wait_out();
         self.record_lease(now, out);
-        self.reminders = (now + cold::REMIND_PAUSE, 0);
-        self.loses_at = now;
+        self.reminders = (now + cold_start::REMIND_PAUSE, 0);
+        self.next_loss_check = now;
         self.ready = false;
         self.attempts = 0;
         self.transfers = transfer::Transfers::default();
@@ -263,21 +263,21 @@ impl Lead {
             // decide.
             member.lost = false;
         }
-        self.mandates.wake_those(|_| true);
-        self.mandates.each_awake(|_, mandate| {
+        self.mandates.wake_matching(|_| true);
+        self.mandates.for_each_awake(|_, mandate| {
             if let Stage::Reserving(_) = mandate.stage {
                 mandate.stage = Stage::Idle;
             }
             // Until a node reports the copy, assume that it may be on an unreachable node.
-            mandate.holds.adrift = true;
-            mandate.holds.told_held = false;
+            mandate.holds.on_missing_node = true;
+            mandate.holds.brake_reported = false;
             if mandate.search.cause.is_new() {
                 // The replica may have run before, so it must not be handed back at the first refusal.
-                mandate.search.cause = Cause::TookOffice;
+                mandate.search.cause = Cause::NewLead;
             }
         });
         self.wait_out_unreported();
-        out.push(LeadOutput::Note(LeadNote::TookOffice(self.term)));
+        out.push(LeadOutput::Note(LeadNote::TermStarted(self.term)));
     }
 
     fn handle_message(
@@ -289,12 +289,13 @@ impl Lead {
     ) {
         use ControlMessage as M;
         match message {
-            M::LeaseRequest { nonce, term_seen, incarnation, facts, held, told } => {
-                let request = members::LeaseRequest { nonce, term_seen, incarnation, facts, held, told };
+            M::LeaseRequest { nonce, term_seen, incarnation, facts, held, order: told } => {
+                let request =
+                    members::LeaseRequest { nonce, term_seen, incarnation, facts, held, order: told };
                 self.handle_lease_request(now, from, request, out);
             }
-            M::Report { term, facts, held, told } => {
-                self.handle_report(now, from, members::Report { term, facts, held, told }, out);
+            M::Report { term, facts, held, order: told } => {
+                self.handle_report(now, from, members::Report { term, facts, held, order: told }, out);
             }
             M::Reserved { replica, token } => self.handle_reserved(now, from, &replica, token, out),
             M::Committed { replica, token } => self.handle_committed(now, from, &replica, token, out),
@@ -303,11 +304,11 @@ impl Lead {
             }
             M::Left { replica, token, reference } => self.handle_left(from, replica, token, reference, out),
             M::Stale { highest } => {
-                if highest > self.term && highest.is_believed() {
-                    self.needs_term(highest, out);
+                if highest > self.term && highest.is_plausible_report() {
+                    self.request_new_term(highest, out);
                 }
             }
-            M::Status { replica, token, run, told } => {
+            M::Status { replica, token, run, order: told } => {
                 self.handle_status(now, from, &replica, token, run, told);
             }
             M::BidRequest { request, context, demands } => {
@@ -325,7 +326,7 @@ impl Lead {
                 replaces,
                 rules,
             } => {
-                self.home_spoke(now, from);
+                self.on_home_message(now, from);
                 let allowed = (replace, replaces);
                 let offer =
                     offers::Offer { epoch, mandate, replica, spec, node_selector, context, rules, allowed };
@@ -347,52 +348,54 @@ impl Lead {
     }
 
     /// Runs timers and does all pending work.
-    fn work(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        self.looked_at = now;
-        self.tend_jobs(now, out);
-        self.fence_the_silent(now, out);
-        self.ask_homes(now, out);
-        self.wait_out_the_lost(now, out);
+    fn reconcile(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        self.reconciled_at = now;
+        self.update_jobs(now, out);
+        self.fence_unreported(now, out);
+        self.send_contact_requests(now, out);
+        self.detect_lost_nodes(now, out);
         if !self.ready && self.takeover.is_complete() {
             self.ready = true;
             out.push(LeadOutput::Note(LeadNote::Ready(self.term)));
         }
-        self.stop_the_unheard(now, out);
-        self.forget_settled_history(out);
+        self.suspend_without_contact(now, out);
+        self.prune_history(out);
         self.record_lease(now, out);
         if self.ready {
             self.settle_unleased(out);
             self.remind_homes(now, out);
-            self.note_drained(now);
-            self.keep_the_unneeded(now);
-            self.replace_what_is_due(now, out);
-            self.go_on_with_transfers(now, out);
+            self.track_draining_nodes(now);
+            self.expire_preemptions(now);
+            self.replace_due_copies(now, out);
+            self.advance_transfers(now, out);
         }
         self.repeat_orders(now, out);
         if self.ready {
-            self.tell_held(now, out);
+            self.report_held_by_brake(now, out);
             self.place_all(now, out);
             self.close_outgoing(now, out);
-            self.tell_news(now, out);
+            self.report_changes(now, out);
         }
         let members = &self.members;
-        self.mandates.let_rest(|replica, m| rests_on_its_node(members, replica, m));
-        debug_assert!(self.others_rest(), "nothing is to be done with what is at rest");
+        self.mandates.put_to_rest(|replica, m| is_stable_on_node(members, replica, m));
+        debug_assert!(self.resting_mandates_need_no_work(), "nothing is to be done with what is at rest");
     }
 
-    fn others_rest(&self) -> bool {
+    fn resting_mandates_need_no_work(&self) -> bool {
         let rests =
-            |replica: &ReplicaId, m: &Mandate| m.is_at_rest() && rests_on_its_node(&self.members, replica, m);
+            |replica: &ReplicaId, m: &Mandate| m.is_at_rest() && is_stable_on_node(&self.members, replica, m);
         self.mandates.iter().all(|(replica, m)| self.mandates.is_awake(replica) || rests(replica, m))
     }
 
-    fn places_once(&self) -> bool {
+    fn reservations_are_current(&self) -> bool {
         self.mandates.iter().all(|(_, m)| match m.stage {
             Stage::Reserving(p) => p.token.term == self.term && p.token.mandate == m.mandate,
             _ => true,
         })
     }
 
+    /// Queues a message. The elector holds back the lead's outputs until a majority of the voters has stored
+    /// the records before them.
     fn send(&self, to: MemberId, message: ControlMessage, out: &mut Vec<LeadOutput>) {
         out.push(LeadOutput::Send { to, message });
     }
@@ -406,8 +409,8 @@ impl Lead {
     }
 
     /// The time of the last `reconcile` pass.
-    pub(crate) fn looked_at(&self) -> BootTime {
-        self.looked_at
+    pub(crate) fn reconciled_at(&self) -> BootTime {
+        self.reconciled_at
     }
 
     /// Like [`LeadInput::OwnLease`], but triggers no work.
@@ -416,8 +419,8 @@ impl Lead {
     }
 
     /// Stops making decisions until the next term starts.
-    pub(crate) fn leave_office(&mut self) {
-        self.in_office = false;
+    pub(crate) fn step_down(&mut self) {
+        self.is_leader = false;
     }
 
     /// The current term.
@@ -446,7 +449,7 @@ impl Lead {
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
         let mut next = now + self.config.resend;
-        next = self.next_end().map_or(next, |end| next.min(end));
+        next = self.next_permission_expiry().map_or(next, |end| next.min(end));
         for (_, mandate) in self.mandates.awake() {
             let due = match mandate.stage {
                 // No timer is needed for replicas that cannot be placed now, such as during a takeover or
@@ -460,8 +463,8 @@ impl Lead {
                 {
                     continue;
                 }
-                Stage::Idle => mandate.search.next_try.max(mandate.holds.twin_until),
-                Stage::Reserving(_) => mandate.search.asked.unwrap_or(now) + self.patience,
+                Stage::Idle => mandate.search.next_try.max(mandate.holds.clone_wait_until),
+                Stage::Reserving(_) => mandate.search.reserve_sent_at.unwrap_or(now) + self.reserve_timeout,
                 Stage::Committing(_) | Stage::Closing(_) => mandate.placed.next_send,
                 Stage::Held(_) if mandate.is_outdated() => {
                     mandate.search.next_try.max(now + Micros::from_millis(50))
@@ -475,7 +478,7 @@ impl Lead {
 }
 
 /// Returns `true` if the replica's node lists its copy and is not being drained.
-fn rests_on_its_node(members: &BTreeMap<NodeId, Member>, replica: &ReplicaId, m: &Mandate) -> bool {
+fn is_stable_on_node(members: &BTreeMap<NodeId, Member>, replica: &ReplicaId, m: &Mandate) -> bool {
     m.stage.placement().is_some_and(|p| {
         let member = members.get(&p.node).filter(|member| !member.is_draining());
         member.and_then(|member| member.held.get(replica)).is_some_and(|held| held.token == p.token)

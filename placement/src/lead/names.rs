@@ -13,19 +13,22 @@ use crate::rules::Rule;
 impl Lead {
     /// Returns the conflicting mandates: the same replica name under another uid, where either is `fence`.
     /// `once` is true if `replica` itself is `fence`.
-    fn rivals(
+    fn conflicting_mandates(
         &self,
         replica: &ReplicaId,
         context: &AppContext,
         once: bool,
     ) -> impl Iterator<Item = &Mandate> {
         let excludes = move |m: &&Mandate| once || m.spec.partition == PartitionPolicy::Fence;
-        self.mandates.namesakes(replica, context).filter(excludes).filter(|_| Rule::NameHasOneCopy.holds())
+        self.mandates
+            .with_same_name(replica, context)
+            .filter(excludes)
+            .filter(|_| Rule::NameHasOneCopy.is_enabled())
     }
 
     /// Returns the reason for refusing a replica whose name belongs to another application in this cluster.
     pub(super) fn name_taken(&self, replica: &ReplicaId, context: &AppContext, once: bool) -> Option<String> {
-        let rival = self.rivals(replica, context, once).next()?;
+        let rival = self.conflicting_mandates(replica, context, once).next()?;
         let (cluster, uid, home) = (&self.config.cluster, rival.context.uid, rival.home.owner);
         Some(format!("{NAME_TAKEN}: cluster {cluster} has it for app {uid} of home {home}"))
     }
@@ -46,7 +49,7 @@ impl Lead {
             let refusal = |why| BidLine {
                 replica: replica.clone(),
                 answer: Err(why),
-                obstacles: Vec::new(),
+                filter_reasons: Vec::new(),
                 power: None,
                 cost: None,
             };
@@ -56,7 +59,7 @@ impl Lead {
             }
             if let Some(m) = self.mandates.get(replica).filter(|m| m.home.owner == home) {
                 held.push(refusal(HELD_HERE.to_owned()));
-                self.send(home, self.holds(replica, m), out);
+                self.send(home, self.holds_message(replica, m), out);
             }
         }
         lines.extend(held);
@@ -64,9 +67,9 @@ impl Lead {
 
     /// Returns `true` if a conflicting mandate has a node. Both can exist if one was adopted from a node or
     /// has since become `fence`.
-    pub(super) fn rival_is_placed(&self, replica: &ReplicaId, m: &Mandate) -> bool {
+    pub(super) fn has_placed_conflict(&self, replica: &ReplicaId, m: &Mandate) -> bool {
         let once = m.spec.partition == PartitionPolicy::Fence;
-        self.rivals(replica, &m.context, once).any(|rival| rival.present().is_some())
+        self.conflicting_mandates(replica, &m.context, once).any(|rival| rival.current_copy().is_some())
     }
 
     /// Handles a hub's takeover of an application at an operator's request. The hub is sent all mandates,
@@ -87,7 +90,7 @@ impl Lead {
             out.push(LeadOutput::Note(LeadNote::Rehomed(replica, home)));
         }
         for (replica, m) in self.mandates.of_app(app).filter(|(_, m)| m.home == home) {
-            self.send(from, self.holds(replica, m), out);
+            self.send(from, self.holds_message(replica, m), out);
         }
     }
 }

@@ -4,26 +4,27 @@ use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{
-    AppContext, BidLine, ControlMessage, Demand, Leaving, OBSTACLES_MAX, Obstacle, Replace, RunPhase,
+    AppContext, BidLine, ControlMessage, Demand, DrainOutlook, FILTER_REASONS_MAX, FilterReason,
+    ReplacePolicy, RunPhase,
 };
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
-use super::constraints::{Wanted, cost_of, power_of};
+use super::constraints::{NodeRequest, cost_of, power_of};
 use super::placing::weighing;
-use super::replace::Told;
-use super::state::{Change, Holds, Talk};
+use super::replace::HomeReport;
+use super::state::{HomeExchange, PlacementHolds, Replacement};
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
 use crate::attempt::Stage;
-use crate::together::together;
-use crate::usual::Usual;
+use crate::joint_placement::place_jointly;
+use crate::score_scale::ScoreScale;
 use crate::{advice, score};
 
 /// Work limit for placing a bid's replicas jointly. Further rounds run only if one round visits at most this
 /// many nodes, mandates and other replicas. That takes some hundredths of a second; a home does not wait long
 /// for a bid.
-const TOGETHER_MAX: usize = 50_000;
+const JOINT_PLACEMENT_WORK_MAX: usize = 50_000;
 
 /// The fields of a home's offer.
 pub(super) struct Offer {
@@ -35,7 +36,7 @@ pub(super) struct Offer {
     pub(super) context: AppContext,
     pub(super) rules: PlaceRules,
     /// The home's permission to replace the current copy, and the token of the copy it applies to.
-    pub(super) allowed: (Replace, Option<Token>),
+    pub(super) allowed: (ReplacePolicy, Option<Token>),
 }
 
 impl Offer {
@@ -80,14 +81,14 @@ impl Lead {
         }
         self.rehome(now, replica, *epoch, *mandate, out);
         match self.mandates.get(replica).map(|known| (known.home, known.mandate)) {
-            None => self.take_mandate(now, from, offer, out),
-            Some(known) if known == (*epoch, *mandate) => self.repeat_mandate(now, offer, out),
+            None => self.accept_mandate(now, from, offer, out),
+            Some(known) if known == (*epoch, *mandate) => self.handle_repeated_offer(now, offer, out),
             // A home gives a cluster a new mandate only after the last one was handed back, so this cluster's
             // disks must have been rolled back.
             Some(known) if known.0 == *epoch && known.1 < *mandate => {
                 self.handle_recall(now, from, known.0, known.1, replica, out);
                 if !self.mandates.contains_key(replica) {
-                    self.take_mandate(now, from, offer, out);
+                    self.accept_mandate(now, from, offer, out);
                 }
             }
             Some(known) => out.push(LeadOutput::Note(LeadNote::Ignored(format!(
@@ -97,7 +98,7 @@ impl Lead {
         }
     }
 
-    fn take_mandate(&mut self, now: BootTime, from: MemberId, offer: Offer, out: &mut Vec<LeadOutput>) {
+    fn accept_mandate(&mut self, now: BootTime, from: MemberId, offer: Offer, out: &mut Vec<LeadOutput>) {
         if self.mandates.len() >= MANDATES_MAX {
             let Offer { epoch, mandate, replica, .. } = offer;
             let reason = format!("the cluster already has {MANDATES_MAX} mandates");
@@ -109,56 +110,57 @@ impl Lead {
         let refusal =
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence);
         self.record(offer.into_record(), out);
-        self.inherit_left(&replica, out);
-        self.await_first_time(now, &replica, out);
+        self.inherit_checkpoint(&replica, out);
+        self.wait_for_first_run(now, &replica, out);
         if refusal.is_some() {
             self.hand_back(&replica, refusal, out);
         } else if let Some(taken) = self.mandates.get_mut(&replica) {
-            (taken.search.next_try, taken.talk.wanted_at) = (now, now);
+            (taken.search.next_try, taken.reporting.offered_at) = (now, now);
         }
     }
 
     /// Handles an offer for a known mandate: a repeat, or a newer specification.
-    fn repeat_mandate(&mut self, now: BootTime, offer: Offer, out: &mut Vec<LeadOutput>) {
+    fn handle_repeated_offer(&mut self, now: BootTime, offer: Offer, out: &mut Vec<LeadOutput>) {
         let replica = offer.replica.clone();
         self.wait_out_original_site(now, &replica);
         self.confirm(now, &replica, out);
         let Some(known) = self.mandates.get_mut(&replica) else { return };
         // A permission for an earlier copy does not apply to the current one.
-        let present = known.present().map(|p| p.token);
-        let replace = if offer.allowed.1 == present { offer.allowed.0 } else { Replace::Keep };
+        let present = known.current_copy().map(|p| p.token);
+        let replace = if offer.allowed.1 == present { offer.allowed.0 } else { ReplacePolicy::Keep };
         let serves =
             known.change.outgoing.is_some() || matches!(known.stage, Stage::Held(_) | Stage::Committing(_));
         let stands_in = known.search.cause.keeps_its_version()
-            && !known.search.told_unplaceable
+            && !known.search.unplaceable_reported
             && known.holds.finished.is_none();
-        let waits = (serves || stands_in) && replace == Replace::Keep;
+        let waits = (serves || stands_in) && replace == ReplacePolicy::Keep;
         let changes = offer.spec.generation > known.spec.generation && !waits;
         // Drop a reservation for the older specification first, or it would count against the uplink
         // bandwidth requested now.
         if changes && matches!(known.stage, Stage::Reserving(_)) {
             known.stage.close();
         }
-        let offer = Offer { rules: self.granted(&replica, offer.rules), ..offer };
+        let offer = Offer { rules: self.grantable_rules(&replica, offer.rules), ..offer };
         let Some(known) = self.mandates.get_mut(&replica) else { return };
-        known.talk.newest = known.talk.newest.max(offer.spec.generation);
-        known.talk.wanted_at = now;
+        known.reporting.newest_generation = known.reporting.newest_generation.max(offer.spec.generation);
+        known.reporting.offered_at = now;
         // The mandate keeps the epoch of its tokens, even if its home has changed.
         let offer = Offer { epoch: known.epoch, ..offer };
         if changes {
             let kept = known.clone();
-            self.note_policy(&replica, &offer.spec, out);
+            self.on_policy_change(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
             if let Some(changed) = self.mandates.get_mut(&replica) {
                 // The record has replaced the whole mandate, so restore the state that is not journalled.
                 (changed.stage, changed.placed, changed.search) = (kept.stage, kept.placed, kept.search);
-                changed.change = Change { replace, ..kept.change };
-                changed.holds = Holds { unleased: changed.holds.unleased, finished: None, ..kept.holds };
-                changed.talk = Talk { accepted: false, ..kept.talk };
+                changed.change = Replacement { replace, ..kept.change };
+                changed.holds =
+                    PlacementHolds { unleased: changed.holds.unleased, finished: None, ..kept.holds };
+                changed.reporting = HomeExchange { accepted: false, ..kept.reporting };
                 (changed.search.cause, changed.search.next_try) = (Cause::Outdated, now);
                 changed.search.refused.clear();
             }
-            self.await_first_time(now, &replica, out);
+            self.wait_for_first_run(now, &replica, out);
             self.close_if_unwanted(now, &replica, out);
             return;
         }
@@ -166,28 +168,30 @@ impl Lead {
         if spec.generation == known.spec.generation && (known.context != context || known.rules != rules) {
             self.record(LeadRecord::Amended { replica: replica.clone(), context, rules }, out);
         }
-        self.allow(now, &replica, replace);
-        self.tell_home(now, &replica, out);
+        self.set_replace_permission(now, &replica, replace);
+        self.report_to_home(now, &replica, out);
     }
 
     /// Reports a replica's node, generation and phase to its home, or that the copy last reported is gone.
-    pub(super) fn tell_home(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+    pub(super) fn report_to_home(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(replica) else { return };
         if m.recalled {
             return;
         }
-        let told = match (m.stage, m.told_at_rest().or_else(|| m.talk.told.clone())) {
+        let report = match (m.stage, m.finished_job_report().or_else(|| m.reporting.last_report.clone())) {
             (Stage::Idle | Stage::Closing(_), Some(told)) if m.holds.finished.is_some() => told,
-            (Stage::Held(p), _) => Told {
+            (Stage::Held(p), _) => HomeReport {
                 token: p.token,
                 node: self.name_of(p.node),
                 generation: m.placed.generation,
                 run: m.placed.run,
-                leaving: self.leaving_of(now, replica),
+                leaving: self.leaving_status(now, replica),
             },
             // The Commit is being repeated to check that the copy still exists.
             (Stage::Committing(p), Some(told)) if told.token == p.token => told,
-            (_, Some(told)) => Told { run: RunPhase::Waiting, leaving: Leaving::No, ..told },
+            (_, Some(told)) => {
+                HomeReport { run: RunPhase::Waiting, leaving: DrainOutlook::NotDraining, ..told }
+            }
             (_, None) => return,
         };
         let (home, mandate) = (m.home.owner, m.mandate);
@@ -195,19 +199,19 @@ impl Lead {
             term: self.term,
             mandate,
             replica: replica.clone(),
-            generation: told.generation,
-            node: told.node.clone(),
-            token: told.token,
-            run: told.run,
-            leaving: told.leaving,
-            number: self.said,
+            generation: report.generation,
+            node: report.node.clone(),
+            token: report.token,
+            run: report.run,
+            leaving: report.leaving,
+            number: self.report_sequence,
             uplink: m.rules.uplink,
         };
-        self.said += 1;
+        self.report_sequence += 1;
         self.send(home, message, out);
         if let Some(m) = self.mandates.get_mut(replica) {
-            m.talk.accepted |= matches!(m.stage, Stage::Held(_)) && !m.is_outdated();
-            m.talk.told = Some(told);
+            m.reporting.accepted |= matches!(m.stage, Stage::Held(_)) && !m.is_outdated();
+            m.reporting.last_report = Some(report);
         }
     }
 
@@ -303,7 +307,7 @@ impl Lead {
         }
         if m.stage.close() {
             m.placed.next_send = now;
-        } else if self.ready && !m.holds.unleased && now >= m.holds.twin_until {
+        } else if self.ready && !m.holds.unleased && now >= m.holds.clone_wait_until {
             self.hand_back(replica, None, out);
         }
     }
@@ -345,52 +349,52 @@ impl Lead {
         if !self.ready || demands.len() > REPLICAS_PER_APP_MAX as usize {
             return;
         }
-        let refused = self.kept(now).from(context.demands.priority).collect();
+        let refused = self.earmarked_nodes(now).closed_to(context.demands.priority).collect();
         // Replicas that already have a mandate here are counted on their current nodes.
         let new: Vec<bool> = demands.iter().map(|of| !self.mandates.contains_key(&of.replica)).collect();
         let asked = demands.iter().zip(&new).filter(|(_, is_new)| **is_new);
-        let usual = self.usual(asked.map(|(demand, _)| (&demand.replica, context, &demand.resources)));
-        let rooms = (demands.len() > 1).then(|| self.rooms());
+        let usual = self.score_scale(asked.map(|(demand, _)| (&demand.replica, context, &demand.resources)));
+        let rooms = (demands.len() > 1).then(|| self.free_by_node());
         let each = demands.len() * (self.mandates.awake().count() + self.members.len() + demands.len());
         let talks = |at: usize| {
             let service = &demands[at].replica.service;
             new[at]
                 && demands.len() > 1
-                && each <= TOGETHER_MAX
+                && each <= JOINT_PLACEMENT_WORK_MAX
                 && context.channels.iter().any(|channel| channel.other_end(service).is_some())
         };
         let mut bids: Vec<Option<(BidLine, bool)>> = vec![None; demands.len()];
         let mut obstacles = 0;
-        let nodes = together(demands.len(), talks, |at, nodes: &[Option<NodeId>]| {
+        let nodes = place_jointly(demands.len(), talks, |at, nodes: &[Option<NodeId>]| {
             let given = demands.iter().zip(nodes).zip(&new).filter(|(_, is_new)| **is_new);
             let given: Vec<_> =
                 given.filter_map(|((of, node), _)| Some((&of.replica, (*node)?, &of.resources))).collect();
-            let wanted = Wanted {
-                given: &given,
-                rooms: rooms.as_ref(),
-                ..Wanted::of(context, &demands[at], &refused)
+            let wanted = NodeRequest {
+                tentative: &given,
+                free_by_node: rooms.as_ref(),
+                ..NodeRequest::from_demand(context, &demands[at], &refused)
             };
             let (node, mut line, is_short) = self.bid(now, &wanted, &usual);
-            obstacles -= bids[at].take().map_or(0, |(before, _)| before.obstacles.len());
-            line.obstacles.truncate(OBSTACLES_MAX - obstacles);
-            obstacles += line.obstacles.len();
+            obstacles -= bids[at].take().map_or(0, |(before, _)| before.filter_reasons.len());
+            line.filter_reasons.truncate(FILTER_REASONS_MAX - obstacles);
+            obstacles += line.filter_reasons.len();
             bids[at] = Some((line, is_short));
             node
         });
-        self.foreseen.clear(now);
+        self.bid_hints.remove_expired(now);
         for (at, node) in nodes.into_iter().enumerate() {
             let total = bids[at].as_ref().and_then(|(line, _)| Some(line.answer.as_ref().ok()?.0));
             let found = node.zip(total).filter(|_| talks(at));
-            self.foreseen.note(now, from, &demands[at].replica, found);
+            self.bid_hints.set(now, from, &demands[at].replica, found);
         }
         let (mut met, mut unmet, mut lines) = (Vec::new(), Vec::new(), Vec::with_capacity(demands.len()));
         for (demand, (line, is_short)) in demands.iter().zip(bids.into_iter().flatten()) {
-            let heard = if is_short { &mut unmet } else { &mut met };
-            heard.push(demand);
+            let list = if is_short { &mut unmet } else { &mut met };
+            list.push(demand);
             lines.push(line);
         }
         met.into_iter().for_each(|demand| self.unmet.forget(now, &demand.replica));
-        unmet.into_iter().for_each(|demand| self.unmet.note(now, context, demand));
+        unmet.into_iter().for_each(|demand| self.unmet.record(now, context, demand));
         self.compare_with_mandates(now, from, context, demands, &mut lines, out);
         let cluster = self.config.cluster.clone();
         self.send(from, ControlMessage::Bid { request, term: self.term, cluster, lines }, out);
@@ -398,12 +402,17 @@ impl Lead {
 
     /// Returns the best node for a replica, its line in the bid, and `true` if it fits nowhere and some node
     /// lacks resources.
-    fn bid(&self, now: BootTime, wanted: &Wanted<'_>, usual: &Usual) -> (Option<NodeId>, BidLine, bool) {
+    fn bid(
+        &self,
+        now: BootTime,
+        wanted: &NodeRequest<'_>,
+        usual: &ScoreScale,
+    ) -> (Option<NodeId>, BidLine, bool) {
         let sites = self.sites(now, wanted);
         let ranking =
             score::rank_nodes(&sites, wanted.resources, wanted.selector, weighing(wanted.context), usual);
         // Leave out the advice part: other clusters bid without advice, or with another model's.
-        let best = ranking.best().map(|best| (best.id, advice::without(best)));
+        let best = ranking.best().map(|best| (best.id, advice::total_without_advice(best)));
         let facts = best.and_then(|(id, _)| self.members.get(&id)?.facts.as_ref());
         let mut line = BidLine {
             replica: wanted.replica.clone(),
@@ -411,24 +420,26 @@ impl Lead {
                 Some((id, total)) => Ok((total, self.name_of(id))),
                 None => Err(ranking.reasons()),
             },
-            obstacles: Vec::new(),
+            filter_reasons: Vec::new(),
             power: facts.and_then(|facts| power_of(facts, wanted.resources.cpu)),
             cost: facts.and_then(|facts| cost_of(facts, wanted.resources.cpu)),
         };
         if best.is_some() {
             return (best.map(|(id, _)| id), line, false);
         }
-        let is_short = |candidate: &score::Candidate| matches!(candidate.obstacle, Some(Obstacle::Short(_)));
+        let is_short = |candidate: &score::Candidate| {
+            matches!(candidate.filter_reason, Some(FilterReason::Insufficient(_)))
+        };
         let is_short = ranking.candidates.iter().any(is_short);
         let obstacles =
-            ranking.candidates.into_iter().filter_map(|c| Some((self.name_of(c.id), c.obstacle?)));
-        line.obstacles.extend(obstacles.take(OBSTACLES_MAX));
+            ranking.candidates.into_iter().filter_map(|c| Some((self.name_of(c.id), c.filter_reason?)));
+        line.filter_reasons.extend(obstacles.take(FILTER_REASONS_MAX));
         (None, line, is_short)
     }
 
     /// Returns `true` if an owed `autonomous` copy may still be running, which prevents handing the mandate
     /// back.
-    pub(super) fn leaves_autonomous_copies(&self, replica: &ReplicaId) -> bool {
+    pub(super) fn has_owed_autonomous_copy(&self, replica: &ReplicaId) -> bool {
         self.mandates.get(replica).is_some_and(|m| m.spec.partition == PartitionPolicy::Autonomous)
             && self.owed.iter().any(|(node, list)| {
                 list.get(replica).is_some_and(|token| {

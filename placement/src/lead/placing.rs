@@ -3,27 +3,28 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use codeco_protocol::demands::{Apart, Priority};
+use codeco_protocol::demands::{Priority, SpreadPreference};
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{
-    AppContext, ClosedReason, ControlMessage, HeldBrief, Obstacle, Replace, RunPhase, Shortage, Told,
+    AppContext, ClosedReason, ControlMessage, FilterReason, HeldBrief, ReplacePolicy, ReportOrder, RunPhase,
+    Shortage,
 };
 use codeco_protocol::resources::{PODS, Resources};
 use codeco_protocol::token::{Attempt, Token};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::constraints::{Occupant, Occupants, Wanted, cost_of, labels_asked_for, power_of};
-use super::contact::Standing;
-use super::preempt::Kept;
+use super::constraints::{NodeRequest, Occupant, Occupants, cost_of, power_of, selected_labels};
+use super::contact::RunPermission;
+use super::free_by_node::FreeByNode;
+use super::preempt::EarmarkedNodes;
 use super::replace::is_available;
-use super::rooms::Rooms;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::advice;
 use crate::attempt::{Placement, Stage};
-use crate::decision::{Decision, Level, intents_told};
-use crate::score::{self, Ranking, Site, Weighing};
-use crate::usual::Usual;
+use crate::decision::{Decision, Level, describe_intents};
+use crate::score::{self, Ranking, ScoreWeights, Site};
+use crate::score_scale::ScoreScale;
 
 /// Time before a replica that fits nowhere is tried again.
 pub(super) const RETRY: Micros = Micros::from_secs(1);
@@ -32,19 +33,23 @@ pub(super) const RETRY: Micros = Micros::from_secs(1);
 const REJECTED_RETRY_DOUBLINGS_MAX: u32 = 4;
 
 /// Returns the score weights for an application.
-pub(super) fn weighing(context: &AppContext) -> Weighing {
-    Weighing { profile: context.profile, apart: context.demands.apart != Apart::Profile }
+pub(super) fn weighing(context: &AppContext) -> ScoreWeights {
+    ScoreWeights { profile: context.profile, apart: context.demands.apart != SpreadPreference::Profile }
 }
 
 impl Mandate {
     /// Returns the request for a node for this mandate's replica.
-    pub(super) fn wanted<'a>(&'a self, replica: &'a ReplicaId, refused: &'a BTreeSet<NodeId>) -> Wanted<'a> {
+    pub(super) fn node_request<'a>(
+        &'a self,
+        replica: &'a ReplicaId,
+        refused: &'a BTreeSet<NodeId>,
+    ) -> NodeRequest<'a> {
         let (rules, selector, resources) = (&self.rules, &self.node_selector, &self.spec.resources);
-        Wanted {
-            once: self.spec.partition == PartitionPolicy::Fence,
+        NodeRequest {
+            fenced: self.spec.partition == PartitionPolicy::Fence,
             generation: Some(self.spec.generation),
             ports: Some(&self.ports),
-            ..Wanted::new(replica, &self.context, rules, selector, resources, refused)
+            ..NodeRequest::new(replica, &self.context, rules, selector, resources, refused)
         }
     }
 }
@@ -56,8 +61,8 @@ impl Lead {
         // Higher classes go first, in case there is not room for all. Within a class, replicas with a node
         // selector go before the replicas that may follow them.
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
-            .filter(|(_, m)| m.search.next_try.max(m.holds.twin_until) <= now)
-            .filter(|(_, m)| m.recalled || self.standing(now, m) == Standing::Allowed)
+            .filter(|(_, m)| m.search.next_try.max(m.holds.clone_wait_until) <= now)
+            .filter(|(_, m)| m.recalled || self.run_permission(now, m) == RunPermission::Allowed)
             .filter(|(_, m)| self.may_move(m) && !m.holds.unleased)
             .filter(|(_, m)| m.recalled || m.holds.finished.is_none())
             .map(|(replica, m)| {
@@ -67,7 +72,7 @@ impl Lead {
         if due.is_empty() {
             return;
         }
-        let (usual, kept) = (self.usual(std::iter::empty()), self.kept(now));
+        let (usual, kept) = (self.score_scale(std::iter::empty()), self.earmarked_nodes(now));
         let (mut rooms, many) = (None, due.len() > 1);
         for (_, _, replica) in due {
             if self.mandates.get(&replica).is_some_and(|m| m.recalled) {
@@ -75,25 +80,27 @@ impl Lead {
                 rooms = None;
                 continue;
             }
-            let moves = self.moves;
-            if !self.waits_for_its_turn(now, &replica) {
-                rooms = rooms.or_else(|| many.then(|| self.rooms()));
+            let moves = self.move_limiter;
+            if !self.throttle_move(now, &replica) {
+                rooms = rooms.or_else(|| many.then(|| self.free_by_node()));
                 if self.place(now, &replica, (&usual, &kept), rooms.as_mut(), out).is_none() {
                     // The replica fits nowhere, so refund its move. Otherwise its retries could use up the
                     // rate limit of all others.
-                    self.moves = moves;
+                    self.move_limiter = moves;
                     rooms = None;
                 }
             }
         }
-        debug_assert!(rooms.is_none_or(|rooms| rooms == self.rooms()), "nothing else has changed");
+        debug_assert!(rooms.is_none_or(|rooms| rooms == self.free_by_node()), "nothing else has changed");
     }
 
     /// Returns `true`, and delays the replica, if the rate limit for moves off lost nodes is reached.
-    fn waits_for_its_turn(&mut self, now: BootTime, replica: &ReplicaId) -> bool {
+    fn throttle_move(&mut self, now: BootTime, replica: &ReplicaId) -> bool {
         let per_second = self.config.moves_per_second;
-        let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.adrift) else { return false };
-        let waits = !self.moves.step_within(now, per_second);
+        let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.on_missing_node) else {
+            return false;
+        };
+        let waits = !self.move_limiter.try_step_within(now, per_second);
         if waits {
             m.search.next_try = now + Micros(Micros::from_secs(1).0 / per_second.max(2));
         }
@@ -106,27 +113,29 @@ impl Lead {
         &mut self,
         now: BootTime,
         replica: &ReplicaId,
-        (usual, kept): (&Usual, &Kept),
-        rooms: Option<&mut Rooms>,
+        (usual, kept): (&ScoreScale, &EarmarkedNodes),
+        rooms: Option<&mut FreeByNode>,
         out: &mut Vec<LeadOutput>,
     ) -> Option<()> {
         let m = self.mandates.get(replica)?;
-        if self.rival_is_placed(replica, m) {
+        if self.has_placed_conflict(replica, m) {
             self.mandates.get_mut(replica)?.search.next_try = now + RETRY;
             return None;
         }
-        let refused = m.avoids(kept);
-        let sites = self.sites(now, &Wanted { rooms: rooms.as_deref(), ..m.wanted(replica, &refused) });
+        let refused = m.excluded_nodes(kept);
+        let sites = self
+            .sites(now, &NodeRequest { free_by_node: rooms.as_deref(), ..m.node_request(replica, &refused) });
         let weighing = weighing(&m.context);
         let ranking = score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing, usual);
         // A plan considers all replicas together, so its node overrides the best node for this replica alone.
-        let can_have = |node| ranking.candidates.iter().find(|c| c.id == node && c.obstacle.is_none());
-        let chosen = match m.planned_for() {
+        let can_have = |node| ranking.candidates.iter().find(|c| c.id == node && c.filter_reason.is_none());
+        let chosen = match m.planned_node() {
             Some(node) => can_have(node),
             None => {
-                let foreseen = self.foreseen.node(now, m.home.owner, replica);
-                let chosen =
-                    foreseen.and_then(|(node, most)| can_have(node).filter(|c| advice::without(c) <= most));
+                let foreseen = self.bid_hints.node(now, m.home.owner, replica);
+                let chosen = foreseen.and_then(|(node, most)| {
+                    can_have(node).filter(|c| advice::total_without_advice(c) <= most)
+                });
                 m.search.returns_to.and_then(can_have).or(chosen).or_else(|| ranking.best())
             }
         };
@@ -138,9 +147,9 @@ impl Lead {
         let member = self.members.get(&node)?;
         let incarnation = member.reported?;
         if let Some(rooms) = rooms {
-            rooms.take(node, member, &m.spec.resources);
+            rooms.subtract(node, member, &m.spec.resources);
         }
-        self.foreseen.goes(replica, node);
+        self.bid_hints.on_placed(replica, node);
         self.attempts += 1;
         let token =
             Token { epoch: m.epoch, mandate: m.mandate, term: self.term, attempt: Attempt(self.attempts) };
@@ -154,8 +163,8 @@ impl Lead {
         m.placed.resources = m.spec.resources.clone();
         m.placed.channels = m.context.channels.clone();
         m.placed.run = RunPhase::Waiting;
-        m.change.replace = Replace::Keep;
-        m.search.asked = None;
+        m.change.replace = ReplacePolicy::Keep;
+        m.search.reserve_sent_at = None;
         let order = ControlMessage::Reserve {
             incarnation,
             replica: replica.clone(),
@@ -163,7 +172,7 @@ impl Lead {
             resources: m.spec.resources.clone(),
             // Longer than the reservation timeout, because the Commit that follows the answer must arrive in
             // time too.
-            ttl: Micros(self.patience.0 * 2).min(self.config.lease.duration),
+            ttl: Micros(self.reserve_timeout.0 * 2).min(self.config.lease.duration),
         };
         self.send(node, order, out);
         debug_assert!(self.overbooked_links().len() <= overbooked, "I7: no link is promised twice");
@@ -187,21 +196,21 @@ impl Lead {
             resources: mandate.map(|m| m.spec.resources.clone()).unwrap_or_default(),
             ranking,
             chosen,
-            cause: mandate.map(|m| self.cause_told(m)).unwrap_or_default(),
+            cause: mandate.map(|m| self.describe_cause(m)).unwrap_or_default(),
             token,
-            intents: mandate.map(|m| intents_told(&m.context, &m.rules)).unwrap_or_default(),
+            intents: mandate.map(|m| describe_intents(&m.context, &m.rules)).unwrap_or_default(),
             model: (!self.advice.model.is_empty()).then(|| self.advice.model.clone()),
         }
     }
 
     /// Returns all nodes as candidates for a replica, from their last reports minus reservations made since.
-    pub(super) fn sites(&self, now: BootTime, wanted: &Wanted<'_>) -> Vec<Site> {
+    pub(super) fn sites(&self, now: BootTime, wanted: &NodeRequest<'_>) -> Vec<Site> {
         let placed = self.occupants(wanted);
         self.members.iter().map(|(node, member)| self.site_of(now, wanted, &placed, *node, member)).collect()
     }
 
     /// Returns one node as a candidate, if it is a member.
-    pub(super) fn site(&self, now: BootTime, wanted: &Wanted<'_>, node: NodeId) -> Option<Site> {
+    pub(super) fn site(&self, now: BootTime, wanted: &NodeRequest<'_>, node: NodeId) -> Option<Site> {
         let member = self.members.get(&node)?;
         Some(self.site_of(now, wanted, &self.occupants(wanted), node, member))
     }
@@ -209,20 +218,20 @@ impl Lead {
     fn site_of(
         &self,
         now: BootTime,
-        wanted: &Wanted<'_>,
+        wanted: &NodeRequest<'_>,
         placed: &Occupants<'_>,
         node: NodeId,
         member: &Member,
     ) -> Site {
-        let free = match placed.rooms {
+        let free = match placed.free_by_node {
             Some(rooms) => rooms.left_on(node, member, placed.on(node)),
             None => self.free_of(member, placed.on(node)),
         };
         let barred = self
-            .barred(now, node, member, wanted.refused)
-            .or_else(|| (placed.replaced == Some(node)).then_some(Obstacle::Replaced))
+            .availability_filter(now, node, member, wanted.refused)
+            .or_else(|| (placed.replaced == Some(node)).then_some(FilterReason::Replaced))
             .or_else(|| no_pod_left(&free))
-            .or_else(|| self.demand_obstacle(wanted, node, member, placed));
+            .or_else(|| self.constraint_filter(wanted, node, member, placed));
         // Skip the remaining data for a node that is already filtered out.
         let facts = member.facts.as_ref().filter(|_| barred.is_none());
         let ends = placed.ends.iter().filter(|_| barred.is_none());
@@ -231,37 +240,37 @@ impl Lead {
             id: node,
             // The score uses only the CPU and memory capacity.
             capacity: facts.map(|f| Resources::new(f.capacity.cpu, f.capacity.memory)).unwrap_or_default(),
-            labels: facts.map(|f| labels_asked_for(wanted, f)).unwrap_or_default(),
+            labels: facts.map(|f| selected_labels(wanted, f)).unwrap_or_default(),
             power: facts.and_then(|f| f.power),
             copies: placed.copies_on(node),
-            partners: ends.map(|end| end.seen_from(node, member)).collect(),
+            partners: ends.map(|end| end.partner_from(node, member)).collect(),
             bid: None,
-            age: member.heard.map_or(Micros(u64::MAX), |heard| now.since(heard)),
+            age: member.last_report.map_or(Micros(u64::MAX), |heard| now.since(heard)),
             free,
             draws: facts.and_then(|f| power_of(f, wanted.resources.cpu)),
             cost: facts.and_then(|f| cost_of(f, wanted.resources.cpu)),
-            outlook: self.advice.of(now, node),
+            outlook: self.advice.outlook(now, node),
             barred,
         }
     }
 
-    fn barred(
+    fn availability_filter(
         &self,
         now: BootTime,
         node: NodeId,
         member: &Member,
         refused: &BTreeSet<NodeId>,
-    ) -> Option<Obstacle> {
+    ) -> Option<FilterReason> {
         if member.lost {
-            return Some(Obstacle::Silent(member.heard.map(|heard| now.since(heard))));
+            return Some(FilterReason::Silent(member.last_report.map(|heard| now.since(heard))));
         }
         if member.reported.is_none() {
-            return Some(Obstacle::Unheard);
+            return Some(FilterReason::NotReported);
         }
         if member.facts.as_ref().is_some_and(|facts| facts.cordoned) {
-            return Some(Obstacle::Cordoned);
+            return Some(FilterReason::Cordoned);
         }
-        refused.contains(&node).then_some(Obstacle::Refused)
+        refused.contains(&node).then_some(FilterReason::Refused)
     }
 
     /// Returns the free resources of a node: its last report minus reservations made since. `placed` must be
@@ -272,15 +281,15 @@ impl Lead {
         placed: impl Iterator<Item = &'a Occupant<'a>>,
     ) -> Resources {
         let Some(facts) = &member.facts else { return Resources::default() };
-        let mut free = member.refused_with.clone().unwrap_or_else(|| facts.free.clone());
-        let mut told = member.held.iter().peekable();
+        let mut free = member.free_at_refusal.clone().unwrap_or_else(|| facts.free.clone());
+        let mut reported = member.held.iter().peekable();
         // The node's report already accounts for outgoing copies.
         for other in placed.filter(|other| !other.outgoing) {
-            while told.next_if(|(replica, _)| *replica < other.replica).is_some() {}
+            while reported.next_if(|(replica, _)| *replica < other.replica).is_some() {}
             let same = |(replica, held): &&(&ReplicaId, &HeldBrief)| {
                 *replica == other.replica && Some(held.token) == other.token
             };
-            if told.peek().filter(same).is_none() {
+            if reported.peek().filter(same).is_none() {
                 free = free.minus(&other.resources.as_replica_of(&facts.capacity));
             }
         }
@@ -296,21 +305,21 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let resend = self.config.resend;
-        if self.mandates.get(replica).is_some_and(|m| self.standing(now, m) != Standing::Allowed) {
+        if self.mandates.get(replica).is_some_and(|m| self.run_permission(now, m) != RunPermission::Allowed) {
             // Do not commit a replica that may not run. The reservation expires by itself.
             return;
         }
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
         let is_news = matches!(m.stage, Stage::Reserving(_));
-        if !m.stage.reserved(token) {
+        if !m.stage.on_reserved(token) {
             return;
         }
         m.placed.next_send = now + resend;
         m.search.last = Some(p);
         if is_news {
-            let took = m.search.asked.map_or(Micros(0), |asked| now.since(asked));
-            self.answered_after(took);
+            let took = m.search.reserve_sent_at.map_or(Micros(0), |asked| now.since(asked));
+            self.adapt_reserve_timeout(took);
         }
         self.hand_over(replica, token, out);
         let Some(m) = self.mandates.get(replica) else { return };
@@ -333,22 +342,22 @@ impl Lead {
     ) {
         let name = self.name_of(from);
         let Some(m) = self.mandates.get_mut(replica) else { return };
-        if m.stage.placement().is_none_or(|p| p.node != from) || !m.stage.committed(token) {
+        if m.stage.placement().is_none_or(|p| p.node != from) || !m.stage.on_committed(token) {
             return;
         }
-        let again = m.talk.accepted && m.search.idle_since.is_none() && m.search.cause == Cause::Placed;
+        let again = m.reporting.accepted && m.search.idle_since.is_none() && m.search.cause == Cause::Placed;
         if m.search.rejections == 0 {
             m.search.refused.clear();
             m.search.idle_since = None;
         }
-        m.search.told_unplaceable = false;
-        m.holds.adrift = false;
+        m.search.unplaceable_reported = false;
+        m.holds.on_missing_node = false;
         m.search.returns_to = None;
         m.search.destination = None;
         m.search.cause = Cause::Placed;
         if !again {
             out.push(LeadOutput::Note(LeadNote::Placed(replica.clone(), name, token)));
-            self.tell_home(now, replica, out);
+            self.report_to_home(now, replica, out);
         }
         self.close_if_unwanted(now, replica, out);
     }
@@ -364,7 +373,7 @@ impl Lead {
         free: Resources,
         out: &mut Vec<LeadOutput>,
     ) {
-        self.weigh_end(from, replica, token, reason);
+        self.wait_out_unobserved_end(from, replica, token, reason);
         let held =
             self.mandates.get(replica).filter(|m| m.stage.placement().is_some_and(|p| p.token == token));
         let restarted = matches!(reason, ClosedReason::Stopped | ClosedReason::AlreadyClosed)
@@ -372,19 +381,19 @@ impl Lead {
                 m.search.returns_to == Some(from)
                     || (matches!(m.stage, Stage::Held(_)) && m.placed.run == RunPhase::Waiting)
             });
-        let refused_with = self.members.get(&from).is_some_and(|member| member.refused_with.is_some());
+        let refused_with = self.members.get(&from).is_some_and(|member| member.free_at_refusal.is_some());
         let free = (refused_with || restarted || matches!(reason, ClosedReason::NoRoom(_)))
             .then(|| self.free_before_unlisted(from, free, token));
         if let Some(member) = self.members.get_mut(&from) {
-            member.refused_with = free.or(member.refused_with.take());
+            member.free_at_refusal = free.or(member.free_at_refusal.take());
             if member.held.get(replica).is_some_and(|h| h.token == token) {
                 member.held.remove(replica);
             }
         }
         if self.owed.get(&from).and_then(|list| list.get(replica)) == Some(&token) {
             let moved = self.mandates.get(replica).filter(|m| m.has_moved_away(token));
-            if let Some(class) = moved.map(|m| m.change.makes_room_for) {
-                self.has_made_room(now, from, class);
+            if let Some(class) = moved.map(|m| m.change.preemptor_class) {
+                self.on_room_freed(now, from, class);
             }
             self.record(LeadRecord::Settled { node: from, replica: replica.clone() }, out);
         }
@@ -401,7 +410,7 @@ impl Lead {
             cause if cause.is_new() => cause,
             _ => Cause::NodeRefused,
         };
-        self.attempt_ended(now, replica, token, cause, out);
+        self.on_attempt_ended(now, replica, token, cause, out);
         if let Some(m) = self.mandates.get_mut(replica).filter(|_| rejected) {
             // The first retry is immediate, since a rejection by one node says nothing about the next.
             let doublings = m.search.rejections.min(REJECTED_RETRY_DOUBLINGS_MAX);
@@ -411,7 +420,7 @@ impl Lead {
     }
 
     /// Handles proof that `token` is not running and never will.
-    pub(super) fn attempt_ended(
+    pub(super) fn on_attempt_ended(
         &mut self,
         now: BootTime,
         replica: &ReplicaId,
@@ -420,14 +429,14 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
-        if m.stage.closed(token) {
-            self.after_end(now, replica, cause, out);
+        if m.stage.on_closed(token) {
+            self.after_attempt(now, replica, cause, out);
         }
     }
 
     /// Continues after a replica's attempt has ended: hands the mandate back if it was recalled, or places
     /// the replica again at once.
-    pub(super) fn after_end(
+    pub(super) fn after_attempt(
         &mut self,
         now: BootTime,
         replica: &ReplicaId,
@@ -440,12 +449,13 @@ impl Lead {
         }
         m.placed.run = RunPhase::Waiting;
         m.search.next_try = now;
-        let left = m.change.gives_way.take().and(m.search.last).map(|p| (p.node, m.change.makes_room_for));
-        if !m.search.cause.outlasts_the_end() {
+        let left =
+            m.change.preempt_until.take().and(m.search.last).map(|p| (p.node, m.change.preemptor_class));
+        if !m.search.cause.is_deliberate_stop() {
             m.search.cause = cause;
         }
         if let Some((node, class)) = left {
-            self.has_made_room(now, node, class);
+            self.on_room_freed(now, node, class);
         }
         self.close_if_unwanted(now, replica, out);
     }
@@ -457,11 +467,11 @@ impl Lead {
         replica: &ReplicaId,
         token: Token,
         run: RunPhase,
-        told: Told,
+        order: ReportOrder,
     ) {
         if let Some(m) = self.mandates.get_mut(replica)
             && m.stage.placement().is_some_and(|p| p.node == from && p.token == token)
-            && m.hear_run(now, run, told)
+            && m.update_run_phase(now, run, order)
             && is_available(run)
             && m.search.rejections > 0
         {
@@ -469,7 +479,7 @@ impl Lead {
             m.search.idle_since = None;
             m.search.refused.clear();
         }
-        let Some(member) = self.members.get_mut(&from).filter(|member| !told.is_before(member.told)) else {
+        let Some(member) = self.members.get_mut(&from).filter(|member| !order.is_before(member.order)) else {
             return;
         };
         if let Some(brief) = member.held.get_mut(replica)
@@ -487,10 +497,10 @@ impl Lead {
 }
 
 /// Returns a filter reason if the node has a pod limit and has reached it.
-fn no_pod_left(free: &Resources) -> Option<Obstacle> {
+fn no_pod_left(free: &Resources) -> Option<FilterReason> {
     let left = *free.extended.get(PODS)?;
     let short = || Shortage { resource: PODS.to_owned(), wanted: 1, free: left };
-    (left == 0).then(|| Obstacle::Short(vec![short()]))
+    (left == 0).then(|| FilterReason::Insufficient(vec![short()]))
 }
 
 fn default_namespace() -> codeco_protocol::ids::Namespace {

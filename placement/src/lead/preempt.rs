@@ -11,24 +11,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::Priority;
 use codeco_protocol::ids::{NodeId, ReplicaId};
-use codeco_protocol::messages::{Replace, RunPhase};
+use codeco_protocol::messages::{ReplacePolicy, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros, MilliCpu};
 
 use super::placing::weighing;
-use super::unmet::Wish;
+use super::unmet::UnmetDemand;
 use super::{Cause, Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
 use crate::attempt::Stage;
 use crate::score::{self, Site};
 
 /// The time a copy stays marked for preemption. By then the preempting replica has the room, has found
 /// another place, or is requested again.
-const GIVES_WAY: Micros = Micros::from_secs(20);
+const PREEMPTION_TTL: Micros = Micros::from_secs(20);
 /// The time that freed room stays reserved for the preempting replica, whose home asks once per second.
-const LETS_PASS: Micros = Micros::from_secs(3);
+const FREED_ROOM_HOLD: Micros = Micros::from_secs(3);
 /// Maximum number of replicas that preempt others at the same time.
-const AT_ONCE: usize = 8;
+const PREEMPTORS_MAX: usize = 8;
 
 /// A copy chosen for preemption.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,18 +44,18 @@ pub struct Preemption {
 }
 
 /// The cost of preempting on a node: the victims' highest class, their number, and their total CPU.
-type Harm = (Option<Priority>, usize, MilliCpu);
-type Copy<'a> = (&'a ReplicaId, &'a Mandate, Token);
+type PreemptionCost = (Option<Priority>, usize, MilliCpu);
+type Victim<'a> = (&'a ReplicaId, &'a Mandate, Token);
 
 /// Nodes on which room was freed, each with the lowest class that may use it and the end of that restriction.
-pub(super) type MadeRoom = BTreeMap<NodeId, (Priority, BootTime)>;
+pub(super) type FreedRoom = BTreeMap<NodeId, (Priority, BootTime)>;
 
 /// Nodes whose room is set aside for a preempting replica, each with that replica's class.
-pub(super) struct Kept(BTreeMap<NodeId, Priority>);
+pub(super) struct EarmarkedNodes(BTreeMap<NodeId, Priority>);
 
-impl Kept {
+impl EarmarkedNodes {
     /// Returns the nodes that are set aside for a class above `class`.
-    pub(super) fn from(&self, class: Priority) -> impl Iterator<Item = NodeId> {
+    pub(super) fn closed_to(&self, class: Priority) -> impl Iterator<Item = NodeId> {
         self.0.iter().filter(move |(_, meant_for)| **meant_for > class).map(|(node, _)| *node)
     }
 }
@@ -65,15 +65,15 @@ impl Lead {
     /// first.
     #[must_use]
     pub fn preemptions(&self, now: BootTime, waiting: &[ReplicaId]) -> Vec<Preemption> {
-        let mut wishes: Vec<&Wish> =
-            waiting.iter().filter_map(|replica| self.unmet.pressing(now, replica)).collect();
-        wishes.sort_by_key(|wish| Reverse(wish.context.demands.priority));
-        wishes.truncate(AT_ONCE);
+        let mut demands: Vec<&UnmetDemand> =
+            waiting.iter().filter_map(|replica| self.unmet.eligible_for_preemption(now, replica)).collect();
+        demands.sort_by_key(|wish| Reverse(wish.context.demands.priority));
+        demands.truncate(PREEMPTORS_MAX);
         // A node that is already being vacated is meant for one of these replicas.
         let mut taken: BTreeSet<NodeId> = self.nodes_vacated(now).collect();
         let mut all = Vec::new();
-        for wish in wishes {
-            let Some((node, copies)) = self.least_harm(now, wish, &taken) else { continue };
+        for wish in demands {
+            let Some((node, copies)) = self.cheapest_preemption(now, wish, &taken) else { continue };
             taken.insert(node);
             let (app, of) = (&wish.context, &wish.demand.replica);
             let in_favour_of = format!("{}/{}/{}-{}", app.namespace, app.name, of.service, of.index);
@@ -94,12 +94,12 @@ impl Lead {
         }
         for Preemption { replica, token, in_favour_of, class } in copies {
             let Some(m) = self.mandates.get_mut(replica) else { continue };
-            let Some(p) = m.stage.placement().filter(|p| p.token == *token && m.may_give_way()) else {
+            let Some(p) = m.stage.placement().filter(|p| p.token == *token && m.is_preemptible()) else {
                 continue;
             };
             // Any earlier permission from the home was for another purpose.
-            (m.change.gives_way, m.change.makes_room_for, m.change.replace) =
-                (Some(now + GIVES_WAY), *class, Replace::Keep);
+            (m.change.preempt_until, m.change.preemptor_class, m.change.replace) =
+                (Some(now + PREEMPTION_TTL), *class, ReplacePolicy::Keep);
             let node = self.name_of(p.node);
             out.push(LeadOutput::Note(LeadNote::Preempted(replica.clone(), node, in_favour_of.clone())));
         }
@@ -107,15 +107,15 @@ impl Lead {
 
     /// Cancels preemptions that have timed out. Freed room stays set aside at least until all victims on that
     /// node have left.
-    pub(super) fn keep_the_unneeded(&mut self, now: BootTime) {
-        let is_over = |m: &Mandate| m.change.gives_way.is_some_and(|until| now >= until);
-        self.mandates.each_awake(|_, m| {
+    pub(super) fn expire_preemptions(&mut self, now: BootTime) {
+        let is_over = |m: &Mandate| m.change.preempt_until.is_some_and(|until| now >= until);
+        self.mandates.for_each_awake(|_, m| {
             if is_over(m) && !matches!(m.stage, Stage::Closing(_)) {
-                m.change.gives_way = None;
+                m.change.preempt_until = None;
             }
         });
         let left: BTreeSet<NodeId> = self.nodes_vacated(now).collect();
-        let lets_pass = now + self.config.lets_pass();
+        let lets_pass = now + self.config.freed_room_hold();
         self.made_room.retain(|node, (_, until)| {
             if left.contains(node) {
                 *until = lets_pass;
@@ -125,21 +125,22 @@ impl Lead {
     }
 
     /// Records that a copy has left `node` to make room for a replica of `class`.
-    pub(super) fn has_made_room(&mut self, now: BootTime, node: NodeId, class: Priority) {
-        let until = now + self.config.lets_pass();
+    pub(super) fn on_room_freed(&mut self, now: BootTime, node: NodeId, class: Priority) {
+        let until = now + self.config.freed_room_hold();
         let kept = self.made_room.entry(node).or_insert((class, until));
         *kept = (kept.0.max(class), until);
     }
 
     /// Returns `true` if all victims on `node` may stop, since stopping only some would be useless. A victim
     /// that is still moving elsewhere may have to stay.
-    pub(super) fn all_may_give_way(&self, now: BootTime, node: NodeId) -> bool {
+    pub(super) fn all_victims_may_stop(&self, now: BootTime, node: NodeId) -> bool {
         let awake = || self.mandates.awake().map(|(_, m)| m);
         let there = |m: &&Mandate| {
-            m.change.gives_way.is_some() && m.stage.placement().is_some_and(|p| p.node == node)
+            m.change.preempt_until.is_some() && m.stage.placement().is_some_and(|p| p.node == node)
         };
-        let may =
-            |m: &Mandate| m.change.replace == Replace::StopFirst || matches!(m.stage, Stage::Closing(_));
+        let may = |m: &Mandate| {
+            m.change.replace == ReplacePolicy::StopFirst || matches!(m.stage, Stage::Closing(_))
+        };
         let moves = |m: &Mandate| m.change.outgoing.is_some() && m.vacates(now) == Some(node);
         awake().filter(there).all(may) && !awake().any(moves)
     }
@@ -150,38 +151,38 @@ impl Lead {
     }
 
     /// Returns the nodes on which preemption is freeing room or has freed it.
-    pub(super) fn kept(&self, now: BootTime) -> Kept {
+    pub(super) fn earmarked_nodes(&self, now: BootTime) -> EarmarkedNodes {
         let made = self.made_room.iter().filter(|(_, (_, until))| now < *until);
         let mut kept: BTreeMap<NodeId, Priority> = made.map(|(node, (class, _))| (*node, *class)).collect();
         for m in self.mandates.awake().map(|(_, m)| m) {
             if let Some(node) = m.vacates(now) {
-                let class = kept.entry(node).or_insert(m.change.makes_room_for);
-                *class = m.change.makes_room_for.max(*class);
+                let class = kept.entry(node).or_insert(m.change.preemptor_class);
+                *class = m.change.preemptor_class.max(*class);
             }
         }
-        Kept(kept)
+        EarmarkedNodes(kept)
     }
 
     /// Returns the node with the lowest preemption cost, and the victims on it.
-    fn least_harm(
+    fn cheapest_preemption(
         &self,
         now: BootTime,
-        wish: &Wish,
+        demand: &UnmetDemand,
         taken: &BTreeSet<NodeId>,
-    ) -> Option<(NodeId, Vec<Copy<'_>>)> {
+    ) -> Option<(NodeId, Vec<Victim<'_>>)> {
         let refused = BTreeSet::new();
-        let wanted = wish.wanted(&refused);
-        let lower = self.below(wish.context.demands.priority);
+        let wanted = demand.node_request(&refused);
+        let lower = self.victims_below(demand.context.demands.priority);
         let options = self.sites(now, &wanted).into_iter().filter_map(|site| {
             if site.barred.is_some() || taken.contains(&site.id) {
                 return None;
             }
             let there = lower.get(&site.id).map_or(&[][..], Vec::as_slice);
-            let (copies, free) = fewest(there, &site.free, wanted.resources)?;
+            let (copies, free) = pick_victims(there, &site.free, wanted.resources)?;
             let site = Site { free, ..site };
             let id = site.id;
             score::rank(&[site], wanted.resources, wanted.selector, weighing(wanted.context)).best()?;
-            Some((harm(&copies), id, copies))
+            Some((preemption_cost(&copies), id, copies))
         });
         let (_, node, copies) = options.min_by_key(|(harm, node, _)| (*harm, *node))?;
         Some((node, copies))
@@ -189,9 +190,9 @@ impl Lead {
 
     /// Returns the preemptible copies below `class` on each node: lowest class first, and largest first
     /// within a class.
-    fn below(&self, class: Priority) -> BTreeMap<NodeId, Vec<Copy<'_>>> {
-        let mut all: BTreeMap<NodeId, Vec<Copy<'_>>> = BTreeMap::new();
-        for (replica, m) in self.mandates.iter().filter(|(_, m)| m.class() < class && m.may_give_way()) {
+    fn victims_below(&self, class: Priority) -> BTreeMap<NodeId, Vec<Victim<'_>>> {
+        let mut all: BTreeMap<NodeId, Vec<Victim<'_>>> = BTreeMap::new();
+        for (replica, m) in self.mandates.iter().filter(|(_, m)| m.class() < class && m.is_preemptible()) {
             if let Some(p) = m.stage.placement() {
                 all.entry(p.node).or_default().push((replica, m, p.token));
             }
@@ -203,10 +204,10 @@ impl Lead {
 }
 
 impl LeadConfig {
-    /// Returns [`LETS_PASS`] plus a third of a lease, the interval at which a node reports its free
+    /// Returns [`FREED_ROOM_HOLD`] plus a third of a lease, the interval at which a node reports its free
     /// resources.
-    pub(super) fn lets_pass(&self) -> Micros {
-        LETS_PASS + Micros(self.lease.duration.0 / 3)
+    pub(super) fn freed_room_hold(&self) -> Micros {
+        FREED_ROOM_HOLD + Micros(self.lease.duration.0 / 3)
     }
 }
 
@@ -215,10 +216,10 @@ impl Mandate {
         self.context.demands.priority
     }
 
-    fn may_give_way(&self) -> bool {
+    fn is_preemptible(&self) -> bool {
         matches!(self.stage, Stage::Held(_))
             && self.change.outgoing.is_none()
-            && self.change.gives_way.is_none()
+            && self.change.preempt_until.is_none()
             // A finished job would run again.
             && self.placed.run != RunPhase::Finished
             && !(self.recalled || self.holds.suspended)
@@ -226,23 +227,27 @@ impl Mandate {
 
     /// Returns the node that this replica must leave because it is preempted.
     fn vacates(&self, now: BootTime) -> Option<NodeId> {
-        let moves = self.change.outgoing.as_ref().filter(|of| of.gives_way.is_some_and(|until| now < until));
-        let here = || self.stage.placement().filter(|_| self.change.gives_way.is_some());
+        let moves =
+            self.change.outgoing.as_ref().filter(|of| of.preempt_until.is_some_and(|until| now < until));
+        let here = || self.stage.placement().filter(|_| self.change.preempt_until.is_some());
         moves.map(|of| of.placement).or_else(here).map(|p| p.node)
     }
 
     /// Returns `true` if `token` is a preempted copy that kept serving until its replacement was ready
     /// elsewhere.
     pub(super) fn has_moved_away(&self, token: Token) -> bool {
-        self.change.outgoing.as_ref().is_some_and(|of| of.placement.token == token && of.gives_way.is_some())
+        self.change
+            .outgoing
+            .as_ref()
+            .is_some_and(|of| of.placement.token == token && of.preempt_until.is_some())
     }
 
     /// Returns the nodes that this replica must avoid: those that refused it, and those set aside for higher
     /// classes. Unless it was preempted, it may return to its last node, for example after being stopped for
     /// an update.
-    pub(super) fn avoids(&self, kept: &Kept) -> BTreeSet<NodeId> {
-        let own = self.search.last.map(|p| p.node).filter(|_| self.search.cause != Cause::GaveWay);
-        let of_others = kept.from(self.class()).filter(|node| Some(*node) != own);
+    pub(super) fn excluded_nodes(&self, kept: &EarmarkedNodes) -> BTreeSet<NodeId> {
+        let own = self.search.last.map(|p| p.node).filter(|_| self.search.cause != Cause::Preempted);
+        let of_others = kept.closed_to(self.class()).filter(|node| Some(*node) != own);
         self.search.refused.iter().copied().chain(of_others).collect()
     }
 }
@@ -250,18 +255,18 @@ impl Mandate {
 /// Picks victims from `there`, in order, until `wanted` fits, then drops those that turn out to be
 /// unnecessary. Returns them and the resulting free resources. At most one copy per service is picked, since
 /// most homes allow no more to stop at a time.
-fn fewest<'a>(
-    there: &[Copy<'a>],
+fn pick_victims<'a>(
+    there: &[Victim<'a>],
     free: &Resources,
     wanted: &Resources,
-) -> Option<(Vec<Copy<'a>>, Resources)> {
+) -> Option<(Vec<Victim<'a>>, Resources)> {
     let (mut free, mut copies) = (free.clone(), Vec::new());
     for copy in there {
         if wanted.fits_in(&free) {
             break;
         }
         let of_service =
-            |(other, ..): &Copy<'_>| (other.app, &other.service) == (copy.0.app, &copy.0.service);
+            |(other, ..): &Victim<'_>| (other.app, &other.service) == (copy.0.app, &copy.0.service);
         if copies.iter().any(of_service) {
             continue;
         }
@@ -281,7 +286,7 @@ fn fewest<'a>(
     Some((copies, free))
 }
 
-fn harm(copies: &[Copy<'_>]) -> Harm {
+fn preemption_cost(copies: &[Victim<'_>]) -> PreemptionCost {
     let cpu = copies.iter().map(|(_, m, _)| m.placed.resources.cpu.0).sum();
     (copies.iter().map(|(_, m, _)| m.class()).max(), copies.len(), MilliCpu(cpu))
 }

@@ -9,7 +9,7 @@ use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::WorkloadSpec;
 
-use super::handover::Left;
+use super::handover::StoredCheckpoint;
 use super::{HandedBack, Lead, LeadOutput, Mandate, Member};
 
 /// One record of a lead's journal. Variants are append-only, and older voters must be able to decode all of
@@ -97,7 +97,7 @@ pub enum LeadRecord {
         rules: PlaceRules,
     },
     /// A node is excluded from the brake's count until it reports again, or is included again.
-    CountedOut {
+    ExcludedFromBrake {
         /// The node.
         node: NodeId,
         /// True if the node is excluded.
@@ -111,7 +111,7 @@ pub enum LeadRecord {
         home: Epoch,
     },
     /// A copy has left a checkpoint for the next copy.
-    Left {
+    Checkpoint {
         /// The replica.
         replica: ReplicaId,
         /// Its home.
@@ -119,18 +119,18 @@ pub enum LeadRecord {
         /// The checkpoint reference.
         reference: Reference,
         /// The first copy that was given the checkpoint, if any. For later copies it is not fresh.
-        next: Option<Token>,
+        given_to: Option<Token>,
     },
 }
 
 impl Lead {
     /// Applies a record replicated from the current lead, so that this member can succeed it.
-    pub fn learn(&mut self, record: &LeadRecord) {
+    pub fn apply_replicated(&mut self, record: &LeadRecord) {
         self.replay(record);
     }
 
     pub(super) fn replay(&mut self, record: &LeadRecord) {
-        if self.replay_mark(record) {
+        if self.replay_marker(record) {
             return;
         }
         match record {
@@ -138,7 +138,7 @@ impl Lead {
             LeadRecord::Enrolled { node, name } => {
                 if self.members.insert(*node, Member::new(name.clone(), BootTime(0))).is_some() {
                     // The node's list of copies was reset, so all mandates must be rechecked.
-                    self.mandates.wake_those(|_| true);
+                    self.mandates.wake_matching(|_| true);
                 }
             }
             LeadRecord::Mandated { replica, epoch, mandate, spec, node_selector, context, rules } => {
@@ -163,8 +163,8 @@ impl Lead {
                     (fresh.holds.unconfirmed, fresh.holds.unleased) =
                         (known.holds.unconfirmed, known.holds.unleased);
                     // A checkpoint that the home supplies later predates the copies that have run here since.
-                    let told = fresh.left.take().map(Left::outlived);
-                    fresh.left = known.left.clone().or(told);
+                    let offered = fresh.checkpoint.take().map(StoredCheckpoint::into_stale);
+                    fresh.checkpoint = known.checkpoint.clone().or(offered);
                 }
                 self.mandates.insert(replica, fresh);
             }
@@ -178,17 +178,20 @@ impl Lead {
                     mandate.recalled = true;
                 }
             }
-            LeadRecord::Left { replica, home, reference, next } => {
-                let left = Some(Left { reference: reference.clone(), next: *next });
+            LeadRecord::Checkpoint { replica, home, reference, given_to: next } => {
+                let left = Some(StoredCheckpoint { reference: reference.clone(), given_to: *next });
                 if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.epoch.owner == *home) {
-                    m.left = left;
+                    m.checkpoint = left;
                 } else if let Some(back) = self.handed_back.get_mut(&(replica.clone(), *home)) {
                     back.left = left;
                 }
             }
             LeadRecord::HandedBack { replica, epoch, mandate } => {
-                let left =
-                    self.mandates.remove(replica).filter(|m| m.mandate == *mandate).and_then(|m| m.left);
+                let left = self
+                    .mandates
+                    .remove(replica)
+                    .filter(|m| m.mandate == *mandate)
+                    .and_then(|m| m.checkpoint);
                 let back = HandedBack { epoch: *epoch, mandate: *mandate, term: self.term, left };
                 self.handed_back.insert((replica.clone(), epoch.owner), back);
             }
@@ -206,7 +209,7 @@ impl Lead {
                         self.owed.remove(node);
                     }
                 }
-                self.waits_no_more(replica);
+                self.stop_waiting_for_node(replica);
             }
             LeadRecord::WaitedOut { node, term } => {
                 let known = self.waited_out.entry(*node).or_default();
@@ -215,11 +218,11 @@ impl Lead {
             LeadRecord::Forgotten { node } => {
                 self.members.remove(node);
                 let left = self.owed.remove(node).unwrap_or_default();
-                self.counted_out.remove(node);
+                self.excluded_from_brake.remove(node);
                 for replica in left.keys() {
-                    self.waits_no_more(replica);
+                    self.stop_waiting_for_node(replica);
                 }
-                self.mandates.each_awake(|_, mandate| {
+                self.mandates.for_each_awake(|_, mandate| {
                     mandate.change.outgoing =
                         mandate.change.outgoing.take().filter(|out| out.placement.node != *node);
                 });
@@ -230,11 +233,11 @@ impl Lead {
                     mandate.rules = rules.clone();
                 }
             }
-            LeadRecord::CountedOut { node, out: true } => {
-                self.counted_out.insert(*node);
+            LeadRecord::ExcludedFromBrake { node, out: true } => {
+                self.excluded_from_brake.insert(*node);
             }
-            LeadRecord::CountedOut { node, out: false } => {
-                self.counted_out.remove(node);
+            LeadRecord::ExcludedFromBrake { node, out: false } => {
+                self.excluded_from_brake.remove(node);
             }
             LeadRecord::HistoryForgotten => {
                 let term = self.term;
@@ -244,14 +247,14 @@ impl Lead {
     }
 
     /// Stops a replica from waiting for its lost node, once its last owed copy is settled.
-    fn waits_no_more(&mut self, replica: &ReplicaId) {
+    fn stop_waiting_for_node(&mut self, replica: &ReplicaId) {
         if !self.owed.values().any(|list| list.contains_key(replica))
             && let Some(mandate) = self.mandates.get_mut(replica)
             // An owed copy inherited from a previous lead may be older than a copy on a node that has not
             // reported yet.
             && (mandate.search.last.is_some() || self.takeover.all_reported())
         {
-            mandate.holds.adrift = false;
+            mandate.holds.on_missing_node = false;
         }
     }
 
@@ -297,20 +300,20 @@ impl Lead {
                 context: m.context.clone(),
                 rules: m.rules.clone(),
             });
-            records.extend(m.marks(replica));
+            records.extend(m.markers(replica));
             if m.home != m.epoch {
                 records.push(LeadRecord::Rehomed { replica: replica.clone(), home: m.home });
             }
             if m.recalled {
                 records.push(LeadRecord::Recalled { replica: replica.clone() });
             }
-            records.extend(m.left.as_ref().map(|left| left.record(replica, m.epoch.owner)));
+            records.extend(m.checkpoint.as_ref().map(|left| left.record(replica, m.epoch.owner)));
         }
         for (node, term) in &self.waited_out {
             records.push(LeadRecord::WaitedOut { node: *node, term: *term });
         }
-        for node in &self.counted_out {
-            records.push(LeadRecord::CountedOut { node: *node, out: true });
+        for node in &self.excluded_from_brake {
+            records.push(LeadRecord::ExcludedFromBrake { node: *node, out: true });
         }
         for (node, list) in &self.owed {
             for (replica, token) in list {

@@ -4,20 +4,20 @@
 //! placed elsewhere, and the old one is closed once the new one is ready. A `fence` copy must stop first,
 //! because two must never run. So must a copy for which no other node has room. Stopping first costs
 //! availability, and only the home knows all copies of a service, so it needs the home's permission
-//! ([`Replace::StopFirst`]).
+//! ([`ReplacePolicy::StopFirst`]).
 
 use std::collections::BTreeSet;
 
 use codeco_protocol::ids::{NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{self, ControlMessage, Leaving, Replace, RunPhase};
+use codeco_protocol::messages::{self, ControlMessage, DrainOutlook, ReplacePolicy, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::ChannelSpec;
 
-use super::constraints::Wanted;
+use super::constraints::NodeRequest;
 use super::placing::RETRY;
-use super::transfer::PATIENCE;
+use super::transfer::MOVE_TIMEOUT;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::attempt::{Placement, Stage};
 use crate::score;
@@ -26,11 +26,11 @@ use crate::score;
 const MOVES_PER_SERVICE_MAX: usize = 1;
 /// The time a ready copy is still assumed to be ready while its restarted agent waits for the runtime's
 /// status.
-const DOUBT: Micros = Micros::from_secs(5);
+const READY_GRACE: Micros = Micros::from_secs(5);
 
 /// A copy that keeps serving until its replacement is ready.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingCopy {
     pub(super) placement: Placement,
     /// Generation it runs.
     pub(super) generation: u64,
@@ -43,27 +43,27 @@ pub(super) struct Outgoing {
     /// The start of the replacement.
     since: BootTime,
     /// For a planned move: the deadline for the new copy to become ready. After that, this copy stays.
-    pub(super) until: Option<BootTime>,
+    pub(super) deadline: Option<BootTime>,
     /// The score gain of the planned move.
     pub(super) gain: Option<f64>,
     /// The copy is marked for preemption until this time, whether or not its replacement becomes ready
     /// elsewhere.
-    pub(super) gives_way: Option<BootTime>,
+    pub(super) preempt_until: Option<BootTime>,
 }
 
 /// A replica's status as reported to its home.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct HomeReport {
     pub(super) token: Token,
     pub(super) node: NodeName,
     pub(super) generation: u64,
     pub(super) run: RunPhase,
-    pub(super) leaving: Leaving,
+    pub(super) leaving: DrainOutlook,
 }
 
 /// The next step in replacing a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum ReplaceStep {
     /// Do nothing for now.
     Wait,
     /// Stop the copy, and place the next one after it has ended.
@@ -74,7 +74,7 @@ enum Step {
 
 impl Lead {
     /// Takes the next step for every copy whose replacement is due.
-    pub(super) fn replace_what_is_due(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    pub(super) fn replace_due_copies(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let draining = self.draining();
         let due: Vec<ReplicaId> = self
             .mandates
@@ -84,7 +84,7 @@ impl Lead {
                     && m.search.next_try <= now
                     && matches!(m.stage, Stage::Held(_) | Stage::Committing(_))
             })
-            .filter(|(_, m)| m.is_outdated() || m.leaves(&draining))
+            .filter(|(_, m)| m.is_outdated() || m.must_leave(&draining))
             .map(|(replica, _)| replica.clone())
             .collect();
         let planned: BTreeSet<Token> = self.transfers.copies().collect();
@@ -92,7 +92,8 @@ impl Lead {
             let Some(m) = self.mandates.get(&replica) else { continue };
             let awaits = |p: Placement| planned.contains(&p.token) || self.awaits_plan(now, p.node);
             let awaits_plan = m.stage.placement().is_some_and(awaits);
-            let leaves = m.placed.run == RunPhase::Leaving || (self.leaving(&replica) && !awaits_plan);
+            let leaves =
+                m.placed.run == RunPhase::Leaving || (self.must_leave_node(&replica) && !awaits_plan);
             if m.is_outdated() || leaves {
                 self.replace(now, &replica, out);
             }
@@ -100,26 +101,26 @@ impl Lead {
     }
 
     fn replace(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        let step = self.step(now, replica);
+        let step = self.next_replace_step(now, replica);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let outdated = m.is_outdated();
-        let cause = match m.change.gives_way {
+        let cause = match m.change.preempt_until {
             _ if outdated => Cause::Outdated,
-            Some(_) => Cause::GaveWay,
+            Some(_) => Cause::Preempted,
             None => Cause::Drained,
         };
         match step {
-            Step::Wait => {
+            ReplaceStep::Wait => {
                 m.search.refused.clear();
                 m.search.next_try = now + RETRY;
             }
-            Step::StopFirst => {
+            ReplaceStep::StopFirst => {
                 m.search.cause = cause;
                 if m.stage.close() {
                     m.placed.next_send = now;
                 }
             }
-            Step::Overlap(p) => self.overlap(now, replica, p, cause, out),
+            ReplaceStep::Overlap(p) => self.overlap(now, replica, p, cause, out),
         }
     }
 
@@ -139,95 +140,104 @@ impl Lead {
         m.placed.run = RunPhase::Waiting;
         m.search.next_try = now;
         m.search.destination = None;
-        m.change.outgoing = Some(Outgoing {
+        m.change.outgoing = Some(OutgoingCopy {
             placement: p,
             generation,
             resources: m.placed.resources.clone(),
             channels: m.placed.channels.clone(),
             next_close: now,
             since: now,
-            until: None,
+            deadline: None,
             gain: None,
-            gives_way: m.change.gives_way.take(),
+            preempt_until: m.change.preempt_until.take(),
         });
         let (node, replica, token) = (p.node, replica.clone(), p.token);
         out.push(LeadOutput::Note(LeadNote::Overlaps(replica.clone(), self.name_of(node), token)));
         self.record(LeadRecord::Owed { node, replica, token }, out);
     }
 
-    fn step(&self, now: BootTime, replica: &ReplicaId) -> Step {
-        let Some(m) = self.mandates.get(replica) else { return Step::Wait };
-        let Some(p) = m.stage.placement() else { return Step::Wait };
+    fn next_replace_step(&self, now: BootTime, replica: &ReplicaId) -> ReplaceStep {
+        let Some(m) = self.mandates.get(replica) else { return ReplaceStep::Wait };
+        let Some(p) = m.stage.placement() else { return ReplaceStep::Wait };
         if m.holds.finished.is_some() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
             // Stopping a finished job loses nothing, and no other copy may run beside it.
-            return Step::StopFirst;
+            return ReplaceStep::StopFirst;
         }
         if m.placed.run == RunPhase::Leaving {
             // The lead cannot delay this copy's end. Start the next one beside it, if overlap is allowed and
             // it fits.
             let may = m.may_overlap() && m.change.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
             let goes = may && self.fits_elsewhere(now, replica, p.node, true);
-            return if goes { Step::Overlap(p) } else { Step::Wait };
+            return if goes { ReplaceStep::Overlap(p) } else { ReplaceStep::Wait };
         }
         let serves = is_available(m.placed.run);
         let outdated = m.is_outdated();
         if serves && matches!(m.stage, Stage::Committing(_)) {
             // The copy was ready at its last report, and a repeated Commit is checking that it still exists.
-            return Step::Wait;
+            return ReplaceStep::Wait;
         }
-        if serves && m.holds.unleased && !self.may_have_a_copy(replica).is_empty() {
+        if serves && m.holds.unleased && !self.nodes_with_possible_copy(replica).is_empty() {
             // The next copy would have to wait for the nodes that may run a copy without a lease.
-            return Step::Wait;
+            return ReplaceStep::Wait;
         }
         if m.change.outgoing.is_some() {
             // The copy in `stage` is itself a replacement. Until it is ready the outgoing copy serves, so
             // this one may be stopped. Once it is ready, the outgoing copy stops first.
-            return if serves || !outdated { Step::Wait } else { Step::StopFirst };
+            return if serves || !outdated { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
         }
         if outdated && !serves {
             // An agent that has just restarted does not know yet whether its copies are ready, so do not
             // assume that they are not.
-            let unknown = now < m.placed.doubt_until && m.change.replace != Replace::StopFirst;
-            return if unknown { Step::Wait } else { Step::StopFirst };
+            let unknown = now < m.placed.ready_grace_until && m.change.replace != ReplacePolicy::StopFirst;
+            return if unknown { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
         }
         let elsewhere = self.fits_elsewhere(now, replica, p.node, false);
         // Overlapping copies need more link bandwidth than consecutive ones, so the fit is checked again.
         let overlaps = m.may_overlap() && serves;
         if overlaps && self.fits_elsewhere(now, replica, p.node, true) {
             let leaving = !outdated;
-            return if leaving && self.moves_of(now, replica) >= MOVES_PER_SERVICE_MAX {
-                Step::Wait
+            return if leaving && self.moves_in_progress(now, replica) >= MOVES_PER_SERVICE_MAX {
+                ReplaceStep::Wait
             } else {
-                Step::Overlap(p)
+                ReplaceStep::Overlap(p)
             };
         }
         // A serving copy stops only if there will be room for its successor, or if it is preempted.
         let here = outdated && self.fits_in_its_place(now, replica, p);
-        let may_end =
-            here || if m.change.gives_way.is_some() { self.all_may_give_way(now, p.node) } else { elsewhere };
-        if m.change.replace == Replace::StopFirst && may_end { Step::StopFirst } else { Step::Wait }
+        let may_end = here
+            || if m.change.preempt_until.is_some() {
+                self.all_victims_may_stop(now, p.node)
+            } else {
+                elsewhere
+            };
+        if m.change.replace == ReplacePolicy::StopFirst && may_end {
+            ReplaceStep::StopFirst
+        } else {
+            ReplaceStep::Wait
+        }
     }
 
     /// Counts the copies of the replica's service that are being replaced by overlap. A replacement that has
     /// not become ready for long may never do so, and is not counted.
-    fn moves_of(&self, now: BootTime, replica: &ReplicaId) -> usize {
-        let moves = |m: &Mandate| m.change.outgoing.as_ref().is_some_and(|o| now.since(o.since) < PATIENCE);
+    fn moves_in_progress(&self, now: BootTime, replica: &ReplicaId) -> usize {
+        let moves =
+            |m: &Mandate| m.change.outgoing.as_ref().is_some_and(|o| now.since(o.since) < MOVE_TIMEOUT);
         let of_app = self.mandates.of_app(replica.app);
         of_app.filter(|(id, m)| id.service == replica.service && moves(m)).count()
     }
 
     fn fits_elsewhere(&self, now: BootTime, replica: &ReplicaId, node: NodeId, beside: bool) -> bool {
         let Some(m) = self.mandates.get(replica) else { return false };
-        let mut refused = m.avoids(&self.kept(now));
+        let mut refused = m.excluded_nodes(&self.earmarked_nodes(now));
         refused.insert(node);
-        let sites = self.sites(now, &Wanted { beside, ..m.wanted(replica, &refused) });
+        let sites = self.sites(now, &NodeRequest { overlaps: beside, ..m.node_request(replica, &refused) });
         score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
     }
 
     /// Returns `true` if the copy's node will have room for the next copy once this one is gone.
     fn fits_in_its_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> bool {
         let Some(m) = self.mandates.get(replica) else { return false };
-        let mut sites = self.sites(now, &m.wanted(replica, &Default::default()));
+        let mut sites = self.sites(now, &m.node_request(replica, &Default::default()));
         sites.retain(|site| site.id == p.node);
         for site in &mut sites {
             site.free = site.free.plus(&m.placed.resources);
@@ -241,11 +251,11 @@ impl Lead {
 
     /// Returns `true` if the replica's copy must leave its node: the node is being drained, or the copy is
     /// being evicted or preempted.
-    pub(super) fn leaving(&self, replica: &ReplicaId) -> bool {
+    pub(super) fn must_leave_node(&self, replica: &ReplicaId) -> bool {
         if self
             .mandates
             .get(replica)
-            .is_some_and(|m| m.placed.run == RunPhase::Leaving || m.change.gives_way.is_some())
+            .is_some_and(|m| m.placed.run == RunPhase::Leaving || m.change.preempt_until.is_some())
         {
             return true;
         }
@@ -255,18 +265,18 @@ impl Lead {
 
     /// Returns the `Leaving` status to report to the home. An outdated copy must also leave if its new
     /// specification fits nowhere in this cluster.
-    pub(super) fn leaving_of(&self, now: BootTime, replica: &ReplicaId) -> Leaving {
-        let Some(m) = self.mandates.get(replica) else { return Leaving::No };
-        let Some(p) = m.stage.placement() else { return Leaving::No };
-        let (drained, outdated) = (self.leaving(replica), m.is_outdated());
+    pub(super) fn leaving_status(&self, now: BootTime, replica: &ReplicaId) -> DrainOutlook {
+        let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
+        let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
+        let (drained, outdated) = (self.must_leave_node(replica), m.is_outdated());
         if (!drained && !outdated) || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
-            return Leaving::No;
+            return DrainOutlook::NotDraining;
         }
         let here = !drained && self.fits_in_its_place(now, replica, p);
         match here || self.fits_elsewhere(now, replica, p.node, false) {
-            true if drained => Leaving::Inside,
-            true => Leaving::No,
-            false => Leaving::Away,
+            true if drained => DrainOutlook::MovableInCluster,
+            true => DrainOutlook::NotDraining,
+            false => DrainOutlook::MustLeaveCluster,
         }
     }
 
@@ -284,11 +294,11 @@ impl Lead {
             return false;
         }
         m.change.outgoing = None;
-        m.change.gives_way = outgoing.gives_way.filter(|until| now < *until);
+        m.change.preempt_until = outgoing.preempt_until.filter(|until| now < *until);
         m.search.last = Some(outgoing.placement);
         m.search.cause = Cause::Placed;
         m.search.destination = None;
-        m.holds.adrift = false;
+        m.holds.on_missing_node = false;
         m.placed.generation = outgoing.generation;
         m.placed.fenced = false;
         m.placed.resources = outgoing.resources;
@@ -311,7 +321,7 @@ impl Lead {
     pub(super) fn close_outgoing(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let resend = self.config.resend;
         let mut orders = Vec::new();
-        self.mandates.each_awake(|replica, m| {
+        self.mandates.for_each_awake(|replica, m| {
             let Some(outgoing) = &mut m.change.outgoing else { return };
             let replaced = matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run);
             if (replaced || m.recalled) && outgoing.next_close <= now {
@@ -328,33 +338,38 @@ impl Lead {
     }
 
     /// Reports to homes the copies whose status has changed since the last report.
-    pub(super) fn tell_news(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    pub(super) fn report_changes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let draining = self.draining();
         let news: Vec<ReplicaId> = self
             .mandates
             .awake()
-            .filter(|(_, m)| !m.recalled && m.is_news(&draining))
+            .filter(|(_, m)| !m.recalled && m.has_unreported_change(&draining))
             .map(|(replica, _)| replica.clone())
             .collect();
         for replica in news {
-            self.tell_home(now, &replica, out);
+            self.report_to_home(now, &replica, out);
         }
     }
 
     /// Stores the home's permission to replace the current copy. It applies only while there is a reason to
     /// replace that copy.
-    pub(super) fn allow(&mut self, now: BootTime, replica: &ReplicaId, replace: Replace) {
-        let leaving = self.leaving(replica);
+    pub(super) fn set_replace_permission(
+        &mut self,
+        now: BootTime,
+        replica: &ReplicaId,
+        replace: ReplacePolicy,
+    ) {
+        let leaving = self.must_leave_node(replica);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let waits = m.stage == Stage::Idle && m.change.outgoing.is_some();
-        let replace = if leaving || waits || m.is_outdated() { replace } else { Replace::Keep };
+        let replace = if leaving || waits || m.is_outdated() { replace } else { ReplacePolicy::Keep };
         if std::mem::replace(&mut m.change.replace, replace) != replace {
             m.search.next_try = m.search.next_try.min(now);
         }
     }
 
     /// Returns the node of the replica's outgoing copy.
-    pub(super) fn to_be_replaced(&self, replica: &ReplicaId) -> Option<NodeId> {
+    pub(super) fn outgoing_node(&self, replica: &ReplicaId) -> Option<NodeId> {
         self.mandates.get(replica)?.change.outgoing.as_ref().map(|outgoing| outgoing.placement.node)
     }
 }
@@ -365,7 +380,7 @@ impl Member {
     }
 }
 
-impl Outgoing {
+impl OutgoingCopy {
     pub(super) fn resources(&self) -> &Resources {
         &self.resources
     }
@@ -378,45 +393,54 @@ impl Outgoing {
 impl Mandate {
     /// Updates the copy's phase from its node's message. Returns `false` if a newer message has already been
     /// handled.
-    pub(super) fn hear_run(&mut self, now: BootTime, run: RunPhase, told: messages::Told) -> bool {
-        if told.is_before(self.placed.run_told) {
+    pub(super) fn update_run_phase(
+        &mut self,
+        now: BootTime,
+        run: RunPhase,
+        order: messages::ReportOrder,
+    ) -> bool {
+        if order.is_before(self.placed.run_order) {
             return false;
         }
         if is_available(self.placed.run) && !is_available(run) && run != RunPhase::Failed {
-            self.placed.doubt_until = now + DOUBT;
+            self.placed.ready_grace_until = now + READY_GRACE;
         }
-        (self.placed.run, self.placed.run_told) = (run, told);
+        (self.placed.run, self.placed.run_order) = (run, order);
         true
     }
 
     /// Returns the node planned for the next copy. The plan applies only while the outgoing copy serves;
     /// without that copy, any node will do.
-    pub(super) fn planned_for(&self) -> Option<NodeId> {
+    pub(super) fn planned_node(&self) -> Option<NodeId> {
         self.search.destination.filter(|_| self.change.outgoing.is_some())
     }
 
     /// Returns the current copy or open attempt, or otherwise the outgoing copy.
-    pub(super) fn present(&self) -> Option<Placement> {
+    pub(super) fn current_copy(&self) -> Option<Placement> {
         self.stage.placement().or_else(|| self.change.outgoing.as_ref().map(|outgoing| outgoing.placement))
     }
 
     /// Returns `true` if the copy's node is in `draining`, or the copy is being evicted or preempted.
-    fn leaves(&self, draining: &BTreeSet<NodeId>) -> bool {
+    fn must_leave(&self, draining: &BTreeSet<NodeId>) -> bool {
         let node = self.stage.placement().map(|p| p.node);
-        let alone = self.placed.run == RunPhase::Leaving || self.change.gives_way.is_some();
+        let alone = self.placed.run == RunPhase::Leaving || self.change.preempt_until.is_some();
         alone || node.is_some_and(|node| draining.contains(&node))
     }
 
-    fn is_news(&self, draining: &BTreeSet<NodeId>) -> bool {
-        if let Some(at_rest) = self.told_at_rest() {
-            return self.talk.told.as_ref() != Some(&at_rest);
+    fn has_unreported_change(&self, draining: &BTreeSet<NodeId>) -> bool {
+        if let Some(at_rest) = self.finished_job_report() {
+            return self.reporting.last_report.as_ref() != Some(&at_rest);
         }
-        match (self.stage, &self.talk.told) {
+        match (self.stage, &self.reporting.last_report) {
             (Stage::Closing(_), _) if self.holds.finished.is_some() => false,
             (Stage::Held(p), Some(told)) => {
                 (told.token, told.run, told.generation) != (p.token, self.placed.run, self.placed.generation)
-                    || (told.leaving == Leaving::No && self.leaves(draining) && self.holds.finished.is_none())
-                    || (told.leaving != Leaving::No && !self.leaves(draining) && !self.is_outdated())
+                    || (told.leaving == DrainOutlook::NotDraining
+                        && self.must_leave(draining)
+                        && self.holds.finished.is_none())
+                    || (told.leaving != DrainOutlook::NotDraining
+                        && !self.must_leave(draining)
+                        && !self.is_outdated())
             }
             (Stage::Held(_), None) => true,
             // The Commit is being repeated to check that the copy still exists.

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::{PlaceRules, Priority};
 use codeco_protocol::ids::{Incarnation, NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{AppContext, HeldBrief, NodeFacts, Replace, RunPhase, Told};
+use codeco_protocol::messages::{AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 
 use super::cause::Cause;
-use super::handover::Left;
+use super::handover::StoredCheckpoint;
 use super::replace;
 use crate::attempt::{Placement, Stage};
 use crate::lease::LeadLease;
@@ -24,7 +24,7 @@ pub struct Member {
     /// The facts it last reported.
     pub facts: Option<NodeFacts>,
     /// The time of its last report or lease request.
-    pub heard: Option<BootTime>,
+    pub last_report: Option<BootTime>,
     /// The lead's side of its lease.
     pub lease: LeadLease,
     /// The incarnation that reported to this term.
@@ -34,13 +34,13 @@ pub struct Member {
     /// The copies in its last report that were started as `fence`, regardless of their current policy.
     pub(super) fenced: BTreeSet<Token>,
     /// The free resources it stated in its last refusal. Cleared by its next report or lease request.
-    pub refused_with: Option<Resources>,
+    pub free_at_refusal: Option<Resources>,
     /// Its lease was waited out and it has not answered since.
     pub lost: bool,
     /// The time of that loss.
     pub(super) lost_since: Option<BootTime>,
     /// The order of the message that `held` came from.
-    pub told: Told,
+    pub order: ReportOrder,
     pub(super) next_fence: BootTime,
 }
 
@@ -70,27 +70,27 @@ pub struct Mandate {
     /// True if the home has recalled it.
     pub recalled: bool,
     /// The checkpoint for its next copy.
-    pub(super) left: Option<Left>,
+    pub(super) checkpoint: Option<StoredCheckpoint>,
     /// Details of the copy in `stage`.
-    pub placed: Placed,
-    pub(super) search: Search,
-    pub(super) change: Change,
-    pub(super) holds: Holds,
-    pub(super) talk: Talk,
+    pub placed: PlacedCopy,
+    pub(super) search: NodeSearch,
+    pub(super) change: Replacement,
+    pub(super) holds: PlacementHolds,
+    pub(super) reporting: HomeExchange,
 }
 
 /// The copy most recently assigned to a node.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Placed {
+pub struct PlacedCopy {
     /// Its generation.
     pub generation: u64,
     /// Its phase, as reported by its node.
     pub run: RunPhase,
     /// The order of the message that `run` came from.
-    pub(super) run_told: Told,
+    pub(super) run_order: ReportOrder,
     /// Grace period: a copy that was ready and is now reported as not yet ready may still be serving until
     /// this time.
-    pub(super) doubt_until: BootTime,
+    pub(super) ready_grace_until: BootTime,
     /// True if it was placed as `fence`, regardless of the current specification.
     pub(super) fenced: bool,
     pub(super) resources: Resources,
@@ -102,16 +102,16 @@ pub struct Placed {
 
 /// The state of the search for a node.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Search {
+pub(super) struct NodeSearch {
     pub(super) cause: Cause,
     pub(super) next_try: BootTime,
     pub(super) refused: BTreeSet<NodeId>,
     /// Number of nodes that committed and then rejected the replica since it was last ready.
     pub(super) rejections: u32,
     /// The start of the wait for the answer to a reservation.
-    pub(super) asked: Option<BootTime>,
+    pub(super) reserve_sent_at: Option<BootTime>,
     pub(super) idle_since: Option<BootTime>,
-    pub(super) told_unplaceable: bool,
+    pub(super) unplaceable_reported: bool,
     /// The node chosen by a plan, which may be the current node.
     pub(super) destination: Option<NodeId>,
     /// The node whose restart ended the last copy. The next copy prefers that node, because its files are
@@ -123,46 +123,46 @@ pub(super) struct Search {
 
 /// The state of replacing one copy by the next.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Change {
+pub(super) struct Replacement {
     /// The home's permission to replace the current copy.
-    pub(super) replace: Replace,
+    pub(super) replace: ReplacePolicy,
     /// The copy that serves until the one in `stage` is ready.
-    pub(super) outgoing: Option<replace::Outgoing>,
+    pub(super) outgoing: Option<replace::OutgoingCopy>,
     /// The copy is marked for preemption by a higher class until this time.
-    pub(super) gives_way: Option<BootTime>,
+    pub(super) preempt_until: Option<BootTime>,
     /// The class of the preempting replica.
-    pub(super) makes_room_for: Priority,
+    pub(super) preemptor_class: Priority,
 }
 
 /// Conditions that hold back the placement of the next copy.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Holds {
+pub(super) struct PlacementHolds {
     /// True if the replica may not run because its home is silent.
     pub(super) suspended: bool,
     /// True if its last copy was left on a lost node, or may be on a node that has not reported in this term.
-    pub(super) adrift: bool,
+    pub(super) on_missing_node: bool,
     /// True once an event has reported that the brake holds this replica.
-    pub(super) told_held: bool,
-    /// See [`super::marks::Doubt::Unconfirmed`].
+    pub(super) brake_reported: bool,
+    /// See [`super::marks::HoldMarker::Unconfirmed`].
     pub(super) unconfirmed: bool,
-    /// See [`super::marks::Doubt::Unleased`].
+    /// See [`super::marks::HoldMarker::Unleased`].
     pub(super) unleased: bool,
     /// No node lists its copy, but the original of a cloned node may still run it until this time.
-    pub(super) twin_until: BootTime,
+    pub(super) clone_wait_until: BootTime,
     /// The time since which a job has been finished or waiting for its schedule: see `jobs.rs`.
     pub(super) finished: Option<WallTime>,
 }
 
 /// The state of the exchange with a mandate's home.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Talk {
+pub(super) struct HomeExchange {
     /// Generation of the home's latest specification, which the home may not have allowed to roll out yet.
-    pub(super) newest: u64,
+    pub(super) newest_generation: u64,
     /// The time of the home's last offer.
-    pub(super) wanted_at: BootTime,
+    pub(super) offered_at: BootTime,
     pub(super) accepted: bool,
     /// The last report to the home.
-    pub(super) told: Option<replace::Told>,
+    pub(super) last_report: Option<replace::HomeReport>,
 }
 
 /// A mandate that was handed back to its home.
@@ -173,7 +173,7 @@ pub(super) struct HandedBack {
     /// The lead's term at the time.
     pub(super) term: Term,
     /// The checkpoint that goes back with it, for a copy in another cluster.
-    pub(super) left: Option<Left>,
+    pub(super) left: Option<StoredCheckpoint>,
 }
 
 impl Member {
@@ -181,15 +181,15 @@ impl Member {
         Self {
             name,
             facts: None,
-            heard: None,
+            last_report: None,
             lease: LeadLease::assumed(now),
             reported: None,
             held: BTreeMap::new(),
             fenced: BTreeSet::new(),
-            refused_with: None,
+            free_at_refusal: None,
             lost: false,
             lost_since: None,
-            told: Default::default(),
+            order: Default::default(),
             next_fence: now,
         }
     }
@@ -205,9 +205,9 @@ impl Mandate {
         rules: PlaceRules,
     ) -> Self {
         Self {
-            left: Left::told(&spec),
+            checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: spec.host_ports(),
-            talk: Talk { newest: spec.generation, ..Talk::default() },
+            reporting: HomeExchange { newest_generation: spec.generation, ..HomeExchange::default() },
             epoch,
             home: epoch,
             mandate,
@@ -217,10 +217,10 @@ impl Mandate {
             rules,
             stage: Stage::Idle,
             recalled: false,
-            placed: Placed::default(),
-            search: Search::default(),
-            change: Change::default(),
-            holds: Holds::default(),
+            placed: PlacedCopy::default(),
+            search: NodeSearch::default(),
+            change: Replacement::default(),
+            holds: PlacementHolds::default(),
         }
     }
 }

@@ -9,28 +9,28 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::ChannelSpec;
 
-use super::constraints::{Occupant, Wanted, label, suits};
+use super::constraints::{NodeRequest, Occupant, is_eligible, label};
 use super::placing::weighing;
 use super::{Lead, Mandate, is_available};
 use crate::advice::Outlook;
 use crate::attempt::Stage;
 use crate::delay::Delay;
-use crate::rebalance::{Group, Line, Place, Running, Survey, Waiting};
+use crate::rebalance::{Survey, SurveyChannel, SurveyNode, SurveyReplica, SurveyService, UnplacedReplica};
 
 impl Lead {
     /// Returns the available nodes and their committed replicas. Resources of copies still being placed count
     /// as used.
     #[must_use]
     pub fn survey(&self, now: BootTime) -> Survey {
-        let mut survey = Survey { calm: self.calm(now), ..Survey::default() };
+        let mut survey = Survey { stable_for: self.stable_for(now), ..Survey::default() };
         let mut nodes: BTreeMap<NodeId, usize> = BTreeMap::new();
         for (node, member) in &self.members {
             let Some(facts) = member.facts.as_ref().filter(|_| !member.lost && member.reported.is_some())
             else {
                 continue;
             };
-            nodes.insert(*node, survey.places.len());
-            survey.places.push(Place {
+            nodes.insert(*node, survey.nodes.len());
+            survey.nodes.push(SurveyNode {
                 id: *node,
                 name: member.name.clone(),
                 capacity: facts.capacity.clone(),
@@ -39,32 +39,32 @@ impl Lead {
                 price: facts.traits.cost,
                 zone: label(facts, ZONE_LABEL).map(str::to_owned),
                 drained: facts.draining,
-                ahead: match self.advice.of(now, *node) {
+                forecast: match self.advice.outlook(now, *node) {
                     Outlook::Peak(peak) => Some(peak),
                     Outlook::Off | Outlook::Unknown => None,
                 },
             });
         }
         self.add_replicas(now, &nodes, &mut survey);
-        self.add_room(&nodes, &mut survey);
-        if survey.lines.is_empty() {
+        self.add_free_resources(&nodes, &mut survey);
+        if survey.channels.is_empty() {
             // Without channels, the delays are not needed.
             return survey;
         }
         let facts_of = |id| self.members.get(&id).and_then(|member| member.facts.as_ref());
-        for one in &survey.places {
-            let to = |other: &Place| {
+        for one in &survey.nodes {
+            let to = |other: &SurveyNode| {
                 let delay = Delay::between_nodes((one.id, facts_of(one.id)), (other.id, facts_of(other.id)));
                 delay.map(|delay| delay.one_way)
             };
-            survey.delays.extend(survey.places.iter().map(to));
+            survey.delays.extend(survey.nodes.iter().map(to));
         }
         survey
     }
 
     /// Returns the time since the last node loss or the start of the term, or `None` unless every replica is
     /// available and the brake is off.
-    fn calm(&self, now: BootTime) -> Option<Micros> {
+    fn stable_for(&self, now: BootTime) -> Option<Micros> {
         let is_settled = |m: &Mandate| {
             matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run) && m.change.outgoing.is_none()
         };
@@ -74,7 +74,7 @@ impl Lead {
             return None;
         }
         let lost = self.members.values().filter_map(|member| member.lost_since);
-        Some(now.since(lost.fold(self.office_since, BootTime::max)))
+        Some(now.since(lost.fold(self.leading_since, BootTime::max)))
     }
 
     fn add_replicas(&self, now: BootTime, nodes: &BTreeMap<NodeId, usize>, survey: &mut Survey) {
@@ -87,13 +87,13 @@ impl Lead {
         });
         for (replica, m, p, at) in held {
             let group = *groups.entry((replica.app, &replica.service)).or_insert_with(|| {
-                survey.groups.push(self.group(&m.wanted(replica, &refused), nodes));
-                survey.groups.len() - 1
+                survey.services.push(self.group(&m.node_request(replica, &refused), nodes));
+                survey.services.len() - 1
             });
-            survey.running.push(Running {
+            survey.running.push(SurveyReplica {
                 replica: replica.clone(),
                 token: p.token,
-                group,
+                service: group,
                 at,
                 resources: m.placed.resources.clone(),
                 may_move: m.may_transfer() && m.placed.run != RunPhase::Leaving,
@@ -104,27 +104,36 @@ impl Lead {
         for wish in self.unmet.due(now) {
             let Demand { replica, resources, .. } = &wish.demand;
             let group = *groups.entry((replica.app, &replica.service)).or_insert_with(|| {
-                survey.groups.push(self.group(&wish.wanted(&refused), nodes));
-                survey.groups.len() - 1
+                survey.services.push(self.group(&wish.node_request(&refused), nodes));
+                survey.services.len() - 1
             });
-            survey.waiting.push(Waiting { replica: replica.clone(), group, resources: resources.clone() });
+            survey.waiting.push(UnplacedReplica {
+                replica: replica.clone(),
+                service: group,
+                resources: resources.clone(),
+            });
         }
         for ((app, _), channel) in channels {
             let group = |service| groups.get(&(app, service)).copied();
             let ends = group(&channel.from).zip(group(&channel.to)).filter(|(one, other)| one != other);
             let Some((one, other)) = ends else { continue };
-            survey.lines.push(Line { one, other, limit: channel.delay_max, assured: channel.assured });
+            survey.channels.push(SurveyChannel {
+                one,
+                other,
+                limit: channel.delay_max,
+                assured: channel.assured,
+            });
         }
     }
 
-    fn group(&self, wanted: &Wanted<'_>, nodes: &BTreeMap<NodeId, usize>) -> Group {
+    fn group(&self, wanted: &NodeRequest<'_>, nodes: &BTreeMap<NodeId, usize>) -> SurveyService {
         let may = |node: &NodeId| {
             let facts = self.members.get(node).and_then(|member| member.facts.as_ref());
-            facts.is_some_and(|facts| !facts.cordoned && suits(wanted, facts))
+            facts.is_some_and(|facts| !facts.cordoned && is_eligible(wanted, facts))
         };
         let (context, rules) = (wanted.context, wanted.rules);
         let elsewhere = rules.zones_elsewhere.iter().map(|(_, copies)| *copies).max().unwrap_or(0);
-        Group {
+        SurveyService {
             app: (context.namespace.clone(), context.name.clone()),
             weighing: weighing(context),
             nodes: nodes.keys().map(may).collect(),
@@ -134,13 +143,13 @@ impl Lead {
     }
 
     /// Fills in the free resources of each node, after subtracting the copies placed there.
-    fn add_room(&self, nodes: &BTreeMap<NodeId, usize>, survey: &mut Survey) {
+    fn add_free_resources(&self, nodes: &BTreeMap<NodeId, usize>, survey: &mut Survey) {
         let mut placed: BTreeMap<NodeId, Vec<Occupant<'_>>> = BTreeMap::new();
         self.placed().for_each(|occupant| placed.entry(occupant.node).or_default().push(occupant));
         for (node, at) in nodes {
             let Some(member) = self.members.get(node) else { continue };
             let there = placed.get(node).map(Vec::as_slice).unwrap_or_default();
-            survey.places[*at].free = self.free_of(member, there.iter());
+            survey.nodes[*at].free = self.free_of(member, there.iter());
         }
     }
 }

@@ -14,9 +14,9 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::constraints::Wanted;
+use super::constraints::NodeRequest;
 use super::placing::weighing;
-use super::replace::{Outgoing, is_available};
+use super::replace::{OutgoingCopy, is_available};
 use super::{Cause, Lead, LeadNote, LeadOutput, Mandate};
 use crate::attempt::{Placement, Stage};
 use crate::score;
@@ -24,12 +24,12 @@ use crate::score;
 /// Maximum number of moves in a plan.
 pub const TRANSFERS_MAX: usize = 1_024;
 /// Maximum number of concurrent planned moves to one node, which has to pull images and warm up caches.
-const AT_ONCE: usize = 8;
+const MOVES_PER_NODE_MAX: usize = 8;
 /// Maximum number of waiting moves tried in one step.
-const LOOKS: usize = 16;
+const TRIES_PER_STEP: usize = 16;
 /// A move that has not started within this time is skipped as outdated. A move whose new copy is not ready
 /// within this time is rolled back.
-pub(super) const PATIENCE: Micros = Micros::from_secs(600);
+pub(super) const MOVE_TIMEOUT: Micros = Micros::from_secs(600);
 
 /// A planned move.
 #[derive(Debug, Clone, PartialEq)]
@@ -52,7 +52,7 @@ pub(super) struct Transfers {
     until: BootTime,
     /// The node to which this plan has moved each replica. It identifies a replica on an intermediate node,
     /// which has a new token there.
-    brought: BTreeMap<ReplicaId, NodeId>,
+    moved_to: BTreeMap<ReplicaId, NodeId>,
     /// Nodes being drained, each with the time until which its copies wait for a plan.
     drained: BTreeMap<NodeId, BootTime>,
 }
@@ -69,7 +69,7 @@ impl Transfers {
 pub enum TransferError {
     /// This member does not lead, or its takeover is not complete.
     #[error("this node does not lead its cluster, or has not heard of all its nodes yet")]
-    NoOffice,
+    NotLeading,
     /// Another plan is being carried out.
     #[error("{0} moves of an earlier plan have not begun yet")]
     Busy(usize),
@@ -92,7 +92,7 @@ impl Mandate {
 
 impl Lead {
     /// Describes why a replica is being placed. For a planned move, this includes the old node and the gain.
-    pub(super) fn cause_told(&self, m: &Mandate) -> String {
+    pub(super) fn describe_cause(&self, m: &Mandate) -> String {
         let Some(outgoing) = m.change.outgoing.as_ref().filter(|_| m.search.cause == Cause::Planned) else {
             return m.search.cause.to_string();
         };
@@ -110,7 +110,7 @@ impl Lead {
     /// [`TransferError`]. The state is unchanged on error.
     pub fn transfer(&mut self, now: BootTime, plan: Vec<Transfer>) -> Result<(), TransferError> {
         match self.transfers.waiting.len() {
-            0 => self.begin(now, plan),
+            0 => self.start_plan(now, plan),
             left => Err(TransferError::Busy(left)),
         }
     }
@@ -121,40 +121,40 @@ impl Lead {
     /// # Errors
     /// [`TransferError`]. The state is unchanged on error.
     pub fn evacuate(&mut self, now: BootTime, plan: Vec<Transfer>) -> Result<(), TransferError> {
-        self.begin(now, plan)?;
+        self.start_plan(now, plan)?;
         self.transfers.drained.values_mut().for_each(|waits_until| *waits_until = now);
         Ok(())
     }
 
-    fn begin(&mut self, now: BootTime, plan: Vec<Transfer>) -> Result<(), TransferError> {
+    fn start_plan(&mut self, now: BootTime, plan: Vec<Transfer>) -> Result<(), TransferError> {
         if !(self.may_act(now) && self.ready) {
-            return Err(TransferError::NoOffice);
+            return Err(TransferError::NotLeading);
         }
         if plan.len() > TRANSFERS_MAX {
             return Err(TransferError::Length(plan.len()));
         }
-        (self.transfers.waiting, self.transfers.until) = (plan, now + PATIENCE);
-        self.transfers.brought.clear();
+        (self.transfers.waiting, self.transfers.until) = (plan, now + MOVE_TIMEOUT);
+        self.transfers.moved_to.clear();
         Ok(())
     }
 
     /// Returns `true` if replicas on draining nodes are waiting for a plan.
     #[must_use]
-    pub fn asks_for_plan(&self, now: BootTime) -> bool {
+    pub fn needs_drain_plan(&self, now: BootTime) -> bool {
         self.ready && self.transfers.drained.values().any(|waits_until| now < *waits_until)
     }
 
     /// Returns `true` if some replicas fit nowhere unless others move. After a search for room, they are not
     /// counted until their retry is due.
     #[must_use]
-    pub fn asks_for_room(&self, now: BootTime) -> bool {
+    pub fn needs_room(&self, now: BootTime) -> bool {
         self.ready && self.transfers.waiting.is_empty() && self.unmet.due(now).next().is_some()
     }
 
     /// Records that the planner is searching for room for the replicas that fit nowhere.
-    pub fn room_is_looked_for(&mut self, now: BootTime) {
+    pub fn on_room_search(&mut self, now: BootTime) {
         let sum: u64 = self.config.cluster.as_str().bytes().map(u64::from).sum();
-        self.unmet.tried(now, Micros::from_secs(sum % 8 * 2));
+        self.unmet.mark_tried(now, Micros::from_secs(sum % 8 * 2));
     }
 
     /// Returns `true` if `node` is being drained and its copies should still wait for a plan.
@@ -163,8 +163,8 @@ impl Lead {
     }
 
     /// Starts the planned moves that are possible now.
-    pub(super) fn go_on_with_transfers(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        self.take_back_what_does_not_serve(now, out);
+    pub(super) fn advance_transfers(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        self.roll_back_stalled_moves(now, out);
         if now >= self.transfers.until {
             self.transfers.waiting.clear();
         }
@@ -174,14 +174,14 @@ impl Lead {
         let service = |replica: &ReplicaId| (replica.app, replica.service.clone());
         let moves = self.mandates.awake().filter(|(_, m)| m.change.outgoing.is_some());
         let mut moving: BTreeSet<_> = moves.map(|(replica, _)| service(replica)).collect();
-        let (mut looks, mut again) = (0, Vec::new());
+        let (mut tries, mut again) = (0, Vec::new());
         for transfer in std::mem::take(&mut self.transfers.waiting) {
             // Move only one copy of a service at a time.
-            if looks >= LOOKS || moving.contains(&service(&transfer.replica)) {
+            if tries >= TRIES_PER_STEP || moving.contains(&service(&transfer.replica)) {
                 self.transfers.waiting.push(transfer);
                 continue;
             }
-            looks += 1;
+            tries += 1;
             let Err(why) = self.begin_transfer(now, &transfer, out) else {
                 moving.insert(service(&transfer.replica));
                 continue;
@@ -192,13 +192,13 @@ impl Lead {
                 again.push(transfer);
             } else {
                 let to = self.name_of(transfer.to);
-                out.push(LeadOutput::Note(LeadNote::Stays(transfer.replica, to, why)));
+                out.push(LeadOutput::Note(LeadNote::MoveSkipped(transfer.replica, to, why)));
             }
         }
         self.transfers.waiting.append(&mut again);
     }
 
-    pub(super) fn note_drained(&mut self, now: BootTime) {
+    pub(super) fn track_draining_nodes(&mut self, now: BootTime) {
         let known = std::mem::take(&mut self.transfers.drained);
         let drained = self.members.iter().filter(|(_, member)| member.is_draining());
         let waits_until = |node| known.get(node).copied().unwrap_or(now + self.config.plan_within);
@@ -206,22 +206,22 @@ impl Lead {
     }
 
     /// Rolls back planned moves whose new copy did not become ready in time. The old copy stays.
-    fn take_back_what_does_not_serve(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+    fn roll_back_stalled_moves(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let mut failed = Vec::new();
-        self.mandates.each_awake(|replica, m| {
-            let is_late = |outgoing: &&mut Outgoing| outgoing.until.is_some_and(|until| now >= until);
+        self.mandates.for_each_awake(|replica, m| {
+            let is_late = |outgoing: &&mut OutgoingCopy| outgoing.deadline.is_some_and(|until| now >= until);
             let Some(outgoing) = m.change.outgoing.as_mut().filter(is_late) else { return };
             let next = m.stage.placement().filter(|_| !is_available(m.placed.run));
             let Some(next) = next.filter(|_| m.stage.close()) else { return };
-            outgoing.until = None;
+            outgoing.deadline = None;
             // Set the old copy's node as the destination, so that no other node is tried.
             m.search.destination = Some(outgoing.placement.node);
             m.placed.next_send = now;
             failed.push((replica.clone(), next.node));
         });
         for (replica, node) in failed {
-            let why = format!("its next copy there did not serve within {} s", PATIENCE.0 / 1_000_000);
-            out.push(LeadOutput::Note(LeadNote::Stays(replica, self.name_of(node), why)));
+            let why = format!("its next copy there did not serve within {} s", MOVE_TIMEOUT.0 / 1_000_000);
+            out.push(LeadOutput::Note(LeadNote::MoveSkipped(replica, self.name_of(node), why)));
         }
     }
 
@@ -234,7 +234,7 @@ impl Lead {
         let Transfer { replica, token, to, gain } = transfer;
         let m = self.mandates.get(replica).filter(|m| m.may_transfer());
         let is_known = |p: Placement| {
-            p.token == *token || self.transfers.brought.get(replica).is_some_and(|node| *node == p.node)
+            p.token == *token || self.transfers.moved_to.get(replica).is_some_and(|node| *node == p.node)
         };
         let present = m.and_then(|m| Some((m, m.stage.placement()?))).filter(|(_, p)| is_known(*p));
         let Some((m, p)) = present else { return Err("it has changed since the plan was made".into()) };
@@ -245,18 +245,18 @@ impl Lead {
             let node = m.search.destination.or_else(|| m.stage.placement().map(|p| p.node));
             m.change.outgoing.is_some() && node == Some(*to)
         };
-        if self.mandates.awake().map(|(_, m)| m).filter(comes).count() >= AT_ONCE {
+        if self.mandates.awake().map(|(_, m)| m).filter(comes).count() >= MOVES_PER_NODE_MAX {
             return Err("enough others are on their way there".into());
         }
         let refused = BTreeSet::new();
-        let wanted = Wanted { beside: true, ..m.wanted(replica, &refused) };
+        let wanted = NodeRequest { overlaps: true, ..m.node_request(replica, &refused) };
         let sites: Vec<score::Site> = self.site(now, &wanted, *to).into_iter().collect();
         let ranking = score::rank(&sites, &m.spec.resources, &m.node_selector, weighing(&m.context));
         if ranking.best().is_none() {
             return Err(ranking.reasons());
         }
         let cause = match gain {
-            _ if self.leaving(replica) => Cause::Drained,
+            _ if self.must_leave_node(replica) => Cause::Drained,
             Some(_) => Cause::Planned,
             None => Cause::MakesRoom,
         };
@@ -266,9 +266,9 @@ impl Lead {
             m.change
                 .outgoing
                 .iter_mut()
-                .for_each(|outgoing| (outgoing.until, outgoing.gain) = (Some(now + PATIENCE), *gain));
+                .for_each(|outgoing| (outgoing.deadline, outgoing.gain) = (Some(now + MOVE_TIMEOUT), *gain));
         }
-        self.transfers.brought.insert(replica.clone(), *to);
+        self.transfers.moved_to.insert(replica.clone(), *to);
         Ok(())
     }
 }

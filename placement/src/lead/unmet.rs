@@ -11,27 +11,27 @@ use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{AppContext, Demand};
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::constraints::Wanted;
+use super::constraints::NodeRequest;
 
 /// Minimum time for which a home must have been asking.
-const INSISTS: Micros = Micros::from_secs(3);
+const REQUESTED_FOR_MIN: Micros = Micros::from_secs(3);
 /// A demand that is not repeated for this long has been placed or withdrawn.
-const SILENT: Micros = Micros::from_secs(5);
+const DEMAND_TTL: Micros = Micros::from_secs(5);
 /// Delay before the search for room is repeated. It doubles each time, up to `DOUBLINGS_MAX` times.
-const PAUSE: Micros = Micros::from_secs(15);
+const RETRY_DELAY: Micros = Micros::from_secs(15);
 const DOUBLINGS_MAX: u32 = 5;
 /// A demand may preempt other copies only if it was repeated within this time.
-const PRESSING: Micros = Micros::from_secs(2);
+const PREEMPTION_DEMAND_TTL: Micros = Micros::from_secs(2);
 /// Maximum number of demands that are remembered.
-const MOST: usize = 64;
+const DEMANDS_MAX: usize = 64;
 
 /// The unmet demands, by replica.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Unmet(BTreeMap<ReplicaId, Wish>);
+pub(super) struct UnmetDemands(BTreeMap<ReplicaId, UnmetDemand>);
 
 /// A demand that fits nowhere, with the times of its first and last request.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Wish {
+pub(super) struct UnmetDemand {
     pub(super) context: AppContext,
     pub(super) demand: Demand,
     first: BootTime,
@@ -42,35 +42,37 @@ pub(super) struct Wish {
     tries: u32,
 }
 
-impl Wish {
+impl UnmetDemand {
     /// Returns the request for a node for this demand.
-    pub(super) fn wanted<'a>(&'a self, refused: &'a BTreeSet<NodeId>) -> Wanted<'a> {
-        Wanted::of(&self.context, &self.demand, refused)
+    pub(super) fn node_request<'a>(&'a self, refused: &'a BTreeSet<NodeId>) -> NodeRequest<'a> {
+        NodeRequest::from_demand(&self.context, &self.demand, refused)
     }
 
     /// Returns `true` if a search for room is due. A dry run asks only once, so it never triggers one.
     fn is_due(&self, now: BootTime) -> bool {
-        self.last.since(self.first) >= INSISTS && now.since(self.last) < SILENT && now >= self.due
+        self.last.since(self.first) >= REQUESTED_FOR_MIN
+            && now.since(self.last) < DEMAND_TTL
+            && now >= self.due
     }
 }
 
-impl Unmet {
+impl UnmetDemands {
     /// Records that no node had room for a replica.
-    pub(super) fn note(&mut self, now: BootTime, context: &AppContext, demand: &Demand) {
-        self.0.retain(|_, wish| now.since(wish.last) < SILENT);
+    pub(super) fn record(&mut self, now: BootTime, context: &AppContext, demand: &Demand) {
+        self.0.retain(|_, wish| now.since(wish.last) < DEMAND_TTL);
         if let Some(known) = self.0.get_mut(&demand.replica).filter(|known| known.demand == *demand) {
             known.last = now;
-        } else if let Some(due) = self.make_way(now, &demand.replica) {
+        } else if let Some(due) = self.admit(now, &demand.replica) {
             let (context, demand) = (context.clone(), demand.clone());
-            let wish = Wish { context, demand, first: now, last: now, due, tries: 0 };
+            let wish = UnmetDemand { context, demand, first: now, last: now, due, tries: 0 };
             self.0.insert(wish.demand.replica.clone(), wish);
         }
     }
 
     /// Makes room for a new demand and returns its due time, or `None` if it cannot be stored. If the table
     /// is full, the demand replaces one that has already been tried, and inherits its due time.
-    fn make_way(&mut self, now: BootTime, replica: &ReplicaId) -> Option<BootTime> {
-        if self.0.len() < MOST || self.0.contains_key(replica) {
+    fn admit(&mut self, now: BootTime, replica: &ReplicaId) -> Option<BootTime> {
+        if self.0.len() < DEMANDS_MAX || self.0.contains_key(replica) {
             return Some(now);
         }
         let (tried, _) = self.0.iter().find(|(_, wish)| wish.tries > 0)?;
@@ -80,8 +82,8 @@ impl Unmet {
 
     /// Returns the demand if it may preempt lower classes: it is still being requested, and an earlier search
     /// found no moves that make room.
-    pub(super) fn pressing(&self, now: BootTime, replica: &ReplicaId) -> Option<&Wish> {
-        self.0.get(replica).filter(|wish| wish.tries > 1 && now.since(wish.last) < PRESSING)
+    pub(super) fn eligible_for_preemption(&self, now: BootTime, replica: &ReplicaId) -> Option<&UnmetDemand> {
+        self.0.get(replica).filter(|wish| wish.tries > 1 && now.since(wish.last) < PREEMPTION_DEMAND_TTL)
     }
 
     /// Drops a demand that now fits, or fails for a reason other than room. A demand that was already tried
@@ -94,15 +96,15 @@ impl Unmet {
     }
 
     /// Returns the demands for which a search for room is due.
-    pub(super) fn due(&self, now: BootTime) -> impl Iterator<Item = &Wish> {
+    pub(super) fn due(&self, now: BootTime) -> impl Iterator<Item = &UnmetDemand> {
         self.0.values().filter(move |wish| wish.is_due(now))
     }
 
     /// Records a search for all due demands. `together` is added to the retry delay, so that clusters asked
     /// for the same replica do not retry at the same time.
-    pub(super) fn tried(&mut self, now: BootTime, together: Micros) {
+    pub(super) fn mark_tried(&mut self, now: BootTime, together: Micros) {
         for wish in self.0.values_mut().filter(|wish| wish.is_due(now)) {
-            wish.due = now + Micros(PAUSE.0 << wish.tries.min(DOUBLINGS_MAX)) + together;
+            wish.due = now + Micros(RETRY_DELAY.0 << wish.tries.min(DOUBLINGS_MAX)) + together;
             wish.tries += 1;
         }
     }
@@ -133,29 +135,29 @@ mod tests {
 
     #[test]
     fn who_comes_when_all_places_are_taken_has_its_turn_too() {
-        let mut unmet = Unmet::default();
+        let mut unmet = UnmetDemands::default();
         let mut seen = std::collections::BTreeSet::new();
-        let most = u32::try_from(MOST).unwrap();
+        let most = u32::try_from(DEMANDS_MAX).unwrap();
         for second in 0..40 {
             let now = BootTime(Micros::from_secs(second).0);
-            (0..=most).for_each(|index| unmet.note(now, &context(), &demand(index)));
+            (0..=most).for_each(|index| unmet.record(now, &context(), &demand(index)));
             seen.extend(unmet.due(now).map(|wish| wish.demand.replica.index));
-            unmet.tried(now, Micros(0));
+            unmet.mark_tried(now, Micros(0));
         }
-        assert_eq!(seen.len(), MOST + 1);
+        assert_eq!(seen.len(), DEMANDS_MAX + 1);
     }
 
     #[test]
     fn only_who_goes_on_asking_is_given_room_and_not_all_the_time() {
         let (demand, context) = (demand(0), context());
-        let (mut unmet, second) = (Unmet::default(), |second| BootTime(Micros::from_secs(second).0));
-        unmet.note(second(0), &context, &demand);
+        let (mut unmet, second) = (UnmetDemands::default(), |second| BootTime(Micros::from_secs(second).0));
+        unmet.record(second(0), &context, &demand);
         assert_eq!(unmet.due(second(4)).count(), 0, "asked once, it was only a question");
         let due: Vec<u64> = (1..40)
             .filter(|at| {
-                unmet.note(second(*at), &context, &demand);
+                unmet.record(second(*at), &context, &demand);
                 let is_due = unmet.due(second(*at)).count() > 0;
-                unmet.tried(second(*at), Micros(0));
+                unmet.mark_tried(second(*at), Micros(0));
                 is_due
             })
             .collect();

@@ -1,7 +1,7 @@
 //! Handling of a replica for which no node is found: it is retried, or its mandate is handed back.
 
 use codeco_protocol::ids::ReplicaId;
-use codeco_protocol::messages::Obstacle;
+use codeco_protocol::messages::FilterReason;
 use codeco_protocol::units::BootTime;
 
 use super::placing::RETRY;
@@ -10,26 +10,26 @@ use crate::score::{Candidate, Ranking};
 
 /// The inputs to the choice between retrying and handing back.
 #[derive(Debug, Clone, Copy)]
-struct Situation {
+struct HandBackInputs {
     cause: Cause,
     /// True if a copy of this specification has been reported to the home.
     accepted: bool,
     /// True if the home has offered the replica recently. A silent home could not give it to another cluster
     /// either.
-    wanted: bool,
+    offered_recently: bool,
     /// True if a copy without a lease may still come back.
-    leaves_copies: bool,
+    has_owed_copy: bool,
     /// True if the replica has had no node for `hand_back_after`.
     waited: bool,
 }
 
-impl Situation {
+impl HandBackInputs {
     /// Returns `true` if the mandate should be handed back. The first matching arm decides.
-    fn goes_back(self) -> bool {
+    fn should_hand_back(self) -> bool {
         match self {
             Self { cause: Cause::New, accepted: false, .. } => true,
-            Self { wanted: false, .. } | Self { leaves_copies: true, .. } => false,
-            Self { cause: Cause::GaveWay, .. } => true,
+            Self { offered_recently: false, .. } | Self { has_owed_copy: true, .. } => false,
+            Self { cause: Cause::Preempted, .. } => true,
             Self { waited, .. } => waited,
         }
     }
@@ -38,15 +38,16 @@ impl Situation {
 impl Mandate {
     /// Allows nodes that refused the replica to be asked again. While `patient`, a node that has just
     /// rejected it stays excluded if other nodes only lack room, since they may have room soon.
-    fn forgive(&mut self, ranking: &Ranking, patient: bool) {
+    fn reset_refusals(&mut self, ranking: &Ranking, patient: bool) {
         let search = &mut self.search;
         let rejected_by = search.last.map(|p| p.node).filter(|_| search.rejections == 1);
         let is_full = |c: &Candidate| {
-            Some(c.id) != rejected_by && matches!(c.obstacle, Some(Obstacle::Short(_) | Obstacle::Refused))
+            Some(c.id) != rejected_by
+                && matches!(c.filter_reason, Some(FilterReason::Insufficient(_) | FilterReason::Refused))
         };
         let waits = patient && ranking.candidates.iter().any(is_full);
         search.refused.retain(|node| waits && Some(*node) == rejected_by);
-        if search.cause == Cause::Silent {
+        if search.cause == Cause::ReserveTimedOut {
             // A timeout is not a refusal, so the replica gets one more round before it is handed back.
             search.cause = Cause::New;
         }
@@ -64,20 +65,20 @@ impl Lead {
         if self.keep_outgoing(now, replica, out) {
             return;
         }
-        let (leaves_copies, limit) = (self.leaves_autonomous_copies(replica), self.config.hand_back_after);
+        let (leaves_copies, limit) = (self.has_owed_autonomous_copy(replica), self.config.hand_back_after);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         m.search.next_try = now + RETRY;
         let idle = now.since(*m.search.idle_since.get_or_insert(now));
-        let situation = Situation {
+        let situation = HandBackInputs {
             cause: m.search.cause,
-            accepted: m.talk.accepted,
-            wanted: now.since(m.talk.wanted_at) < limit,
-            leaves_copies,
+            accepted: m.reporting.accepted,
+            offered_recently: now.since(m.reporting.offered_at) < limit,
+            has_owed_copy: leaves_copies,
             waited: idle >= limit,
         };
-        m.forgive(&ranking, idle.0 < limit.0 / 2);
-        let is_news = !std::mem::replace(&mut m.search.told_unplaceable, true);
-        if !is_news && !situation.goes_back() {
+        m.reset_refusals(&ranking, idle.0 < limit.0 / 2);
+        let is_news = !std::mem::replace(&mut m.search.unplaceable_reported, true);
+        if !is_news && !situation.should_hand_back() {
             return;
         }
         let reason = ranking.reasons();
@@ -85,7 +86,7 @@ impl Lead {
             out.push(LeadOutput::Decided(Box::new(self.decision(replica, ranking, None, None))));
             out.push(LeadOutput::Note(LeadNote::Unplaceable(replica.clone(), reason.clone())));
         }
-        if situation.goes_back() {
+        if situation.should_hand_back() {
             self.hand_back(replica, Some(reason), out);
         }
     }

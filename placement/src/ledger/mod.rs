@@ -5,19 +5,21 @@
 //! out. After a restart, call [`Ledger::recover`] with the records. Then, before any other input, feed
 //! [`LedgerInput::Listed`] with the workloads that the runtime still runs.
 
-mod doubts;
-mod left;
+mod clones;
+mod handover;
 mod orders;
 mod record;
 mod recover;
-mod runs;
+mod runtime_events;
 
 use std::collections::BTreeMap;
 
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::{Incarnation, MemberId, NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{ControlMessage, Held, HeldBrief, HeldPhase, NodeFacts, RunPhase, Told};
+use codeco_protocol::messages::{
+    ControlMessage, HeldBrief, HeldPhase, HeldReplica, NodeFacts, ReportOrder, RunPhase,
+};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::Taint;
 use codeco_protocol::token::{Term, Token};
@@ -27,7 +29,7 @@ use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
 use super::lease::{LeaseConfig, NodeLease};
 use super::slot::Slot;
 
-pub use record::{LedgerRecord, Upkeep};
+pub use record::{LedgerRecord, Maintenance};
 
 /// Maximum number of replicas that a node remembers, held or closed. Orders for further replicas are not
 /// answered.
@@ -70,7 +72,7 @@ pub enum RuntimeFact {
     /// It is proven not to run.
     Stopped,
     /// It is proven not to run, and has left this checkpoint for the next copy.
-    Left(Reference),
+    Checkpointed(Reference),
     /// It is being stopped from outside (evicted), and will not run here again.
     Leaving,
     /// It is proven not to run, and the container runtime refuses it for the given reason.
@@ -107,7 +109,7 @@ pub enum LedgerInput {
     /// Measured power when idle and at full load. It replaces the declared values.
     Power(MilliWatts, MilliWatts),
     /// An operator cordons, drains or uncordons the node.
-    Upkeep(Upkeep),
+    Maintenance(Maintenance),
     /// The workloads that the runtime runs. Fed once, after a start.
     Listed(Vec<Workload>),
     /// A status report from the runtime.
@@ -162,11 +164,11 @@ pub enum LedgerNote {
     /// Committed copies have vanished. They are placed again after this delay.
     WaitsOutEarlierLife(Micros),
     /// The journal belongs to this other member, so all its copies are stopped.
-    Disowned(NodeId),
+    ForeignJournal(NodeId),
     /// The lease has ended: replicas that need one are stopped until a lead answers.
     LeaseEnded,
     /// An operator has cordoned, drained or uncordoned the node.
-    Upkeep(Upkeep),
+    Maintenance(Maintenance),
 }
 
 /// The ledger's state for one replica.
@@ -183,7 +185,7 @@ pub struct Entry {
     /// The phase reported by the runtime.
     pub run: RunPhase,
     /// The checkpoint left by the ended copy. The entry is closed once the lead has acknowledged it.
-    pub left: Option<Reference>,
+    pub checkpoint: Option<Reference>,
     /// True if the copy was not found at startup, and may be running on another machine with the same
     /// journal.
     pub vanished: bool,
@@ -204,7 +206,7 @@ impl Default for Entry {
             expires: BootTime(0),
             spec: None,
             run: RunPhase::Waiting,
-            left: None,
+            checkpoint: None,
             vanished: false,
         }
     }
@@ -225,30 +227,30 @@ pub struct Ledger {
     coordinate: Option<Coordinate>,
     lease: NodeLease,
     /// Number of ordered reports sent in this life.
-    said: u64,
+    report_sequence: u64,
     /// Facts sent to the lead and not yet acknowledged, with the nonce of their request.
-    telling: Option<(u64, NodeFacts)>,
+    facts_in_flight: Option<(u64, NodeFacts)>,
     /// Facts that the lead has acknowledged, with the term and time of the acknowledgement.
-    told: Option<(Term, BootTime, NodeFacts)>,
+    facts_acked: Option<(Term, BootTime, NodeFacts)>,
     lease_ended_noted: bool,
     lead: Option<MemberId>,
-    next_ask: BootTime,
-    upkeep: Upkeep,
+    next_lease_request: BootTime,
+    maintenance: Maintenance,
     /// Duration of the last lease granted.
     granted: Micros,
     /// End of the wait for copies that have vanished.
     earlier_life_ends: Option<BootTime>,
     /// The other member that owns this journal, and the incarnation that starts once its copies have ended.
-    former: Option<(NodeId, Incarnation)>,
+    former_owner: Option<(NodeId, Incarnation)>,
 }
 
 impl Ledger {
     /// Feeds one input. Outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: LedgerInput, out: &mut Vec<LedgerOutput>) {
         // A node whose capacity has shrunk keeps its copies, so it may already be overcommitted.
-        let overdrawn = cfg!(debug_assertions) && !self.keeps_its_promises();
+        let overdrawn = cfg!(debug_assertions) && !self.is_within_capacity();
         match input {
-            LedgerInput::Message { .. } if self.former.is_some() => {}
+            LedgerInput::Message { .. } if self.former_owner.is_some() => {}
             // A new journal must not confirm the end of a copy before the lead has admitted the new
             // incarnation.
             LedgerInput::Message { message: ControlMessage::Close { replica, .. }, .. }
@@ -257,8 +259,8 @@ impl Ledger {
             LedgerInput::LeadIs(lead) => {
                 if self.lead != Some(lead) {
                     self.lead = Some(lead);
-                    self.next_ask = now;
-                    self.ask_for_lease(now, out);
+                    self.next_lease_request = now;
+                    self.request_lease(now, out);
                 }
             }
             LedgerInput::Tick => self.handle_tick(now, out),
@@ -271,26 +273,26 @@ impl Ledger {
             LedgerInput::RoundTrips(list) => self.round_trips = list,
             LedgerInput::Coordinate(coordinate) => self.coordinate = Some(coordinate),
             LedgerInput::Power(idle, full) => self.config.power = Some((idle, full)),
-            LedgerInput::Upkeep(upkeep) => self.set_upkeep(now, upkeep, out),
+            LedgerInput::Maintenance(upkeep) => self.set_maintenance(now, upkeep, out),
             LedgerInput::Listed(running) => self.handle_listed(now, &running, out),
             LedgerInput::Runtime { replica, token, fact } => {
                 // The former member's copy has no successor in this cluster, so its checkpoint is dropped.
-                let is_void = self.former.is_some() && matches!(fact, RuntimeFact::Left(_));
+                let is_void = self.former_owner.is_some() && matches!(fact, RuntimeFact::Checkpointed(_));
                 let fact = if is_void { RuntimeFact::Stopped } else { fact };
                 self.handle_runtime(now, &replica, token, &fact, out);
                 self.reopen_if_empty(out);
             }
         }
-        debug_assert!(overdrawn || self.keeps_its_promises(), "I1: never more promised than there is");
+        debug_assert!(overdrawn || self.is_within_capacity(), "I1: never more promised than there is");
     }
 
     /// Journals the maintenance state, then reports it to the lead at once.
-    fn set_upkeep(&mut self, now: BootTime, upkeep: Upkeep, out: &mut Vec<LedgerOutput>) {
-        if self.upkeep != upkeep {
-            self.upkeep = upkeep;
-            out.push(LedgerOutput::Journal(LedgerRecord::Upkeep(upkeep)));
-            out.push(LedgerOutput::Note(LedgerNote::Upkeep(upkeep)));
-            self.ask_for_lease(now, out);
+    fn set_maintenance(&mut self, now: BootTime, maintenance: Maintenance, out: &mut Vec<LedgerOutput>) {
+        if self.maintenance != maintenance {
+            self.maintenance = maintenance;
+            out.push(LedgerOutput::Journal(LedgerRecord::Maintenance(maintenance)));
+            out.push(LedgerOutput::Note(LedgerNote::Maintenance(maintenance)));
+            self.request_lease(now, out);
         }
     }
 
@@ -298,14 +300,14 @@ impl Ledger {
     fn set_taints(&mut self, now: BootTime, taints: Vec<Taint>, out: &mut Vec<LedgerOutput>) {
         if self.taints != taints {
             self.taints = taints;
-            self.ask_for_lease(now, out);
+            self.request_lease(now, out);
         }
     }
 
     /// The maintenance state set by an operator.
     #[must_use]
-    pub fn upkeep(&self) -> Upkeep {
-        self.upkeep
+    pub fn maintenance(&self) -> Maintenance {
+        self.maintenance
     }
 
     fn handle_tick(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
@@ -321,53 +323,53 @@ impl Ledger {
             self.end(&replica, token, out);
         }
         self.close_vanished(now, out);
-        if !self.lease.holds(now) && !self.lease_ended_noted {
+        if !self.lease.is_valid(now) && !self.lease_ended_noted {
             self.lease_ended_noted = true;
             out.push(LedgerOutput::Note(LedgerNote::LeaseEnded));
         }
-        if self.next_ask <= now {
-            self.ask_for_lease(now, out);
+        if self.next_lease_request <= now {
+            self.request_lease(now, out);
         }
     }
 
     /// Requests a lease. It asks three times per lease, so that two lost answers do no harm.
-    fn ask_for_lease(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
-        self.next_ask = now + Micros(self.granted.0 / 3);
-        let Some(lead) = self.lead.filter(|_| self.former.is_none()) else { return };
-        let nonce = self.lease.ask(now);
+    fn request_lease(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
+        self.next_lease_request = now + Micros(self.granted.0 / 3);
+        let Some(lead) = self.lead.filter(|_| self.former_owner.is_none()) else { return };
+        let nonce = self.lease.start_request(now);
         let (term_seen, incarnation, held) = (self.term, self.incarnation, self.held_briefs());
-        let facts = self.facts_to_tell(now, nonce);
-        let told = self.tell();
-        let message = ControlMessage::LeaseRequest { nonce, term_seen, incarnation, facts, held, told };
+        let facts = self.facts_to_send(now, nonce);
+        let order = self.next_report_order();
+        let message = ControlMessage::LeaseRequest { nonce, term_seen, incarnation, facts, held, order };
         out.push(LedgerOutput::Send { to: lead, message });
-        self.tell_left(lead, None, out);
+        self.send_checkpoints(lead, None, out);
     }
 
     /// Returns the order stamp for the next report.
-    fn tell(&mut self) -> Told {
-        self.said += 1;
-        Told { life: self.config.first_nonce, number: self.said }
+    fn next_report_order(&mut self) -> ReportOrder {
+        self.report_sequence += 1;
+        ReportOrder { life: self.config.first_nonce, number: self.report_sequence }
     }
 
     /// Returns the node's facts if the lead lacks them or a periodic resend is due.
-    fn facts_to_tell(&mut self, now: BootTime, nonce: u64) -> Option<NodeFacts> {
+    fn facts_to_send(&mut self, now: BootTime, nonce: u64) -> Option<NodeFacts> {
         let facts = self.facts();
         let again = Micros(self.config.lease.duration.0.saturating_mul(FACTS_EVERY_LEASES));
-        let known = self.told.as_ref().is_some_and(|(term, since, told)| {
+        let known = self.facts_acked.as_ref().is_some_and(|(term, since, told)| {
             *term == self.term && now.since(*since) < again && *told == facts
         });
         if known {
             return None;
         }
-        self.told = None;
-        self.telling = Some((nonce, facts.clone()));
+        self.facts_acked = None;
+        self.facts_in_flight = Some((nonce, facts.clone()));
         Some(facts)
     }
 
     /// Closes `token`, journals that, and frees its resources.
     fn end(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LedgerOutput>) {
         let Some(entry) = self.entries.get_mut(replica) else { return };
-        if entry.slot.stopped(token) {
+        if entry.slot.on_stopped(token) {
             *entry = Entry { slot: entry.slot, ..Entry::default() };
             out.push(LedgerOutput::Journal(LedgerRecord::Closed { replica: replica.clone(), token }));
         }
@@ -405,9 +407,9 @@ impl Ledger {
             free: self.free(),
             labels: self.config.labels.clone(),
             power: self.config.power,
-            cordoned: self.upkeep != Upkeep::Open,
+            cordoned: self.maintenance != Maintenance::Open,
             round_trips: self.round_trips.clone(),
-            draining: self.upkeep == Upkeep::Draining,
+            draining: self.maintenance == Maintenance::Draining,
             coordinate: self.coordinate,
             traits: self.config.traits,
             taints: self.taints.clone(),
@@ -417,12 +419,12 @@ impl Ledger {
     /// Returns the resources that are neither held by copies nor used by foreign workloads.
     #[must_use]
     pub fn free(&self) -> Resources {
-        self.capacity.minus(&self.foreign).minus(&self.promised())
+        self.capacity.minus(&self.foreign).minus(&self.allocated())
     }
 
     /// Returns the resources held by reservations and copies.
     #[must_use]
-    pub fn promised(&self) -> Resources {
+    pub fn allocated(&self) -> Resources {
         self.entries.values().fold(Resources::default(), |sum, entry| {
             if entry.slot.held.is_none() || entry.has_finished() {
                 return sum;
@@ -433,8 +435,8 @@ impl Ledger {
 
     /// Checks the ledger's part of invariant I1: allocations fit the capacity. Foreign use is ignored,
     /// because it may grow after an allocation.
-    fn keeps_its_promises(&self) -> bool {
-        self.capacity == Resources::default() || self.promised().fits_in(&self.capacity)
+    fn is_within_capacity(&self) -> bool {
+        self.capacity == Resources::default() || self.allocated().fits_in(&self.capacity)
     }
 
     /// Returns the held reservations and copies, without specifications.
@@ -453,13 +455,13 @@ impl Ledger {
     /// because a lead that adopts a copy from this list must assume that it has run before its successor
     /// starts.
     #[must_use]
-    pub fn held(&self) -> Vec<Held> {
+    pub fn held(&self) -> Vec<HeldReplica> {
         self.held_briefs()
             .into_iter()
             .filter_map(|brief| {
                 let mut spec = self.entries.get(&brief.replica)?.spec.clone()?;
-                spec.outlive_checkpoint();
-                Some(Held { brief, spec })
+                spec.mark_checkpoint_stale();
+                Some(HeldReplica { brief, spec })
             })
             .collect()
     }
@@ -503,13 +505,13 @@ impl Ledger {
             .map(|entry| entry.expires)
             .chain(self.earlier_life_ends)
             .min();
-        expiry.map_or(self.next_ask, |at| at.min(self.next_ask))
+        expiry.map_or(self.next_lease_request, |at| at.min(self.next_lease_request))
     }
 
     fn may_run(&self, now: BootTime, spec: &WorkloadSpec) -> bool {
         match spec.partition {
             PartitionPolicy::Autonomous => true,
-            PartitionPolicy::Fence => self.lease.holds(now),
+            PartitionPolicy::Fence => self.lease.is_valid(now),
         }
     }
 }

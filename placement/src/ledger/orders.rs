@@ -7,8 +7,8 @@ use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::WorkloadSpec;
 
-use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, SLOTS_MAX, Upkeep};
-use crate::slot::Verdict;
+use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, Maintenance, SLOTS_MAX};
+use crate::slot::OrderOutcome;
 
 /// Lower bound on the lease duration that sets the request interval, so that a very short grant cannot cause
 /// a flood of requests.
@@ -47,12 +47,12 @@ impl Ledger {
                 self.handle_grant(now, from, nonce, term, duration, revoke, out);
             }
             ControlMessage::Reserve { incarnation, replica, token, resources, ttl } => {
-                if self.screen(from, incarnation, &replica, token, out) {
+                if self.precheck_order(from, incarnation, &replica, token, out) {
                     self.handle_reserve(now, from, replica, token, resources, ttl, out);
                 }
             }
             ControlMessage::Commit { incarnation, replica, token, spec } => {
-                if self.screen(from, incarnation, &replica, token, out) {
+                if self.precheck_order(from, incarnation, &replica, token, out) {
                     self.handle_commit(now, from, replica, token, spec, out);
                 }
             }
@@ -89,11 +89,12 @@ impl Ledger {
             }
         }
         self.prune();
-        let told = self.tell();
-        let report = ControlMessage::Report { term: self.term, facts: self.facts(), held: self.held(), told };
+        let order = self.next_report_order();
+        let report =
+            ControlMessage::Report { term: self.term, facts: self.facts(), held: self.held(), order };
         out.push(LedgerOutput::Send { to: from, message: report });
         if self.lead == Some(from) {
-            self.ask_for_lease(now, out);
+            self.request_lease(now, out);
         }
     }
 
@@ -120,14 +121,14 @@ impl Ledger {
             self.handle_close(from, term, &replica, token, out);
         }
         let duration = duration.min(self.config.lease.duration);
-        if !self.lease.granted(nonce, duration) {
+        if !self.lease.on_granted(nonce, duration) {
             return;
         }
         self.granted = duration.max(ASKING_LEASE_MIN);
-        self.next_ask = self.next_ask.min(now + Micros(self.granted.0 / 3));
+        self.next_lease_request = self.next_lease_request.min(now + Micros(self.granted.0 / 3));
         self.begin_to_wait_out(now, duration, out);
-        if self.telling.as_ref().is_some_and(|(told, _)| *told == nonce) {
-            self.told = self.telling.take().map(|(_, facts)| (term, now, facts));
+        if self.facts_in_flight.as_ref().is_some_and(|(sent_nonce, _)| *sent_nonce == nonce) {
+            self.facts_acked = self.facts_in_flight.take().map(|(_, facts)| (term, now, facts));
         }
         if !self.admitted {
             self.admitted = true;
@@ -135,11 +136,11 @@ impl Ledger {
         }
         self.lease_ended_noted = false;
         out.push(LedgerOutput::LeaseUntil(self.lease.until()));
-        self.start_what_may_run(now, out);
+        self.start_runnable(now, out);
     }
 
     /// Returns `true` if a Reserve or Commit passes the checks that come before the slot's own rule.
-    fn screen(
+    fn precheck_order(
         &mut self,
         from: MemberId,
         incarnation: Incarnation,
@@ -186,12 +187,12 @@ impl Ledger {
         let as_replica = |resources: &Resources| resources.as_replica_of(&self.capacity);
         let own = before.slot.held.map(|_| as_replica(&before.resources)).unwrap_or_default();
         let shortage = as_replica(&resources).shortage_in(&self.free().plus(&own));
-        let closed_to_work = self.upkeep != Upkeep::Open;
+        let closed_to_work = self.maintenance != Maintenance::Open;
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
         let verdict = entry.slot.reserve(&mut term, token, shortage.is_none() && !closed_to_work);
         match verdict {
-            Verdict::Done => {
+            OrderOutcome::Done => {
                 *entry = Entry {
                     slot: entry.slot,
                     resources: resources.clone(),
@@ -214,13 +215,13 @@ impl Ledger {
                     message: ControlMessage::Reserved { replica, token },
                 });
             }
-            Verdict::Again => {
+            OrderOutcome::Duplicate => {
                 out.push(LedgerOutput::Send {
                     to: from,
                     message: ControlMessage::Reserved { replica, token },
                 });
             }
-            Verdict::Closed(news) => {
+            OrderOutcome::Closed(news) => {
                 let reason = match (shortage, before.slot.held) {
                     (_, Some(_)) => ClosedReason::Occupied,
                     (_, None) if closed_to_work => ClosedReason::Cordoned,
@@ -232,7 +233,7 @@ impl Ledger {
                 }
                 self.answer_closed(from, &replica, token, news, term, reason, out);
             }
-            Verdict::Stale(highest) => {
+            OrderOutcome::Stale(highest) => {
                 out.push(LedgerOutput::Send { to: from, message: ControlMessage::Stale { highest } });
             }
         }
@@ -258,7 +259,7 @@ impl Ledger {
             return;
         }
         match entry.slot.commit(&mut term, token) {
-            Verdict::Done => {
+            OrderOutcome::Done => {
                 entry.spec = Some(spec.clone());
                 entry.run = codeco_protocol::messages::RunPhase::Waiting;
                 self.raise_term(term, out);
@@ -273,16 +274,16 @@ impl Ledger {
                 });
                 self.start(now, &replica, out);
             }
-            Verdict::Again => {
+            OrderOutcome::Duplicate => {
                 out.push(LedgerOutput::Send {
                     to: from,
                     message: ControlMessage::Committed { replica, token },
                 });
             }
-            Verdict::Closed(news) => {
+            OrderOutcome::Closed(news) => {
                 self.answer_closed(from, &replica, token, news, term, ClosedReason::Expired, out);
             }
-            Verdict::Stale(highest) => {
+            OrderOutcome::Stale(highest) => {
                 out.push(LedgerOutput::Send { to: from, message: ControlMessage::Stale { highest } });
             }
         }
@@ -312,21 +313,23 @@ impl Ledger {
         let holds = entry.slot.held.is_some_and(|(held, _)| held == token);
         let reason = if holds { ClosedReason::Stopped } else { ClosedReason::AlreadyClosed };
         match entry.slot.order_close(&mut term, order_term, token) {
-            Verdict::Done => {
+            OrderOutcome::Done => {
                 self.raise_term(term, out);
                 let record = LedgerRecord::Stopping { replica: replica.clone(), token };
                 out.push(LedgerOutput::Journal(record));
                 out.extend(stop);
             }
-            Verdict::Again if entry.left.is_some() => self.tell_left(from, Some(replica), out),
-            Verdict::Again => out.extend(stop),
-            Verdict::Closed(news) => {
+            OrderOutcome::Duplicate if entry.checkpoint.is_some() => {
+                self.send_checkpoints(from, Some(replica), out)
+            }
+            OrderOutcome::Duplicate => out.extend(stop),
+            OrderOutcome::Closed(news) => {
                 if entry.slot.held.is_none() {
                     *entry = Entry { slot: entry.slot, ..Entry::default() };
                 }
                 self.answer_closed(from, replica, token, news, term, reason, out);
             }
-            Verdict::Stale(highest) => {
+            OrderOutcome::Stale(highest) => {
                 out.push(LedgerOutput::Send { to: from, message: ControlMessage::Stale { highest } });
             }
         }

@@ -55,10 +55,10 @@ pub enum LedgerRecord {
         token: Token,
     },
     /// An operator has cordoned, drained or uncordoned the node.
-    Upkeep(Upkeep),
+    Maintenance(Maintenance),
     /// A copy has stopped and left a checkpoint. It is not closed until the lead has acknowledged the
     /// checkpoint.
-    Left {
+    Checkpoint {
         /// The replica.
         replica: ReplicaId,
         /// The copy's token.
@@ -77,7 +77,7 @@ pub enum LedgerRecord {
 
 /// A node's maintenance state, set by an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Default)]
-pub enum Upkeep {
+pub enum Maintenance {
     /// The node accepts new replicas.
     #[default]
     Open,

@@ -8,7 +8,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::BootTime;
 
-use super::{Entry, Ledger, LedgerConfig, LedgerOutput, LedgerRecord, Upkeep};
+use super::{Entry, Ledger, LedgerConfig, LedgerOutput, LedgerRecord, Maintenance};
 use crate::lease::NodeLease;
 use crate::slot::Slot;
 
@@ -23,12 +23,12 @@ impl Ledger {
     ) -> (Self, Vec<LedgerOutput>) {
         let mut ledger = Self {
             lease: NodeLease::new(config.first_nonce),
-            said: 0,
+            report_sequence: 0,
             granted: config.lease.duration,
             earlier_life_ends: None,
-            former: None,
-            telling: None,
-            told: None,
+            former_owner: None,
+            facts_in_flight: None,
+            facts_acked: None,
             config,
             incarnation: fresh,
             admitted: false,
@@ -41,8 +41,8 @@ impl Ledger {
             coordinate: None,
             lease_ended_noted: true,
             lead: None,
-            next_ask: BootTime(0),
-            upkeep: Upkeep::Open,
+            next_lease_request: BootTime(0),
+            maintenance: Maintenance::Open,
         };
         let mut out = Vec::new();
         if records.is_empty() {
@@ -62,13 +62,13 @@ impl Ledger {
     pub(super) fn replay(&mut self, record: &LedgerRecord, fresh: Incarnation) {
         match record {
             LedgerRecord::Opened { node, incarnation } => {
-                self.former = (*node != self.config.id).then_some((*node, fresh));
+                self.former_owner = (*node != self.config.id).then_some((*node, fresh));
                 (self.incarnation, self.admitted, self.term) = (*incarnation, false, Term::default());
                 self.entries.clear();
             }
             LedgerRecord::Admitted => self.admitted = true,
             LedgerRecord::Term(term) => self.term = self.term.max(*term),
-            LedgerRecord::Upkeep(upkeep) => self.upkeep = *upkeep,
+            LedgerRecord::Maintenance(upkeep) => self.maintenance = *upkeep,
             LedgerRecord::Reserved { replica, token, resources } => {
                 let entry = self.entries.entry(replica.clone()).or_default();
                 entry.slot.held = Some((*token, HeldPhase::Reserved));
@@ -81,7 +81,7 @@ impl Ledger {
                 entry.run = RunPhase::Waiting;
                 // The copy may have run before this restart, so its checkpoint is no longer fresh.
                 let spec = entry.spec.insert(spec.clone());
-                spec.outlive_checkpoint();
+                spec.mark_checkpoint_stale();
             }
             LedgerRecord::Stopping { replica, token } => {
                 if let Some(entry) = self.entries.get_mut(replica)
@@ -93,11 +93,11 @@ impl Ledger {
                     }
                 }
             }
-            LedgerRecord::Left { replica, token, reference } => {
+            LedgerRecord::Checkpoint { replica, token, reference } => {
                 if let Some(entry) = self.entries.get_mut(replica)
                     && entry.slot.held == Some((*token, HeldPhase::Stopping))
                 {
-                    entry.left = Some(reference.clone());
+                    entry.checkpoint = Some(reference.clone());
                 }
             }
             LedgerRecord::Finished { replica, token } => {
@@ -135,14 +135,14 @@ impl Ledger {
     /// Returns the current state as a compacted journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<LedgerRecord> {
-        let node = self.former.map_or(self.config.id, |(former, _)| former);
+        let node = self.former_owner.map_or(self.config.id, |(former, _)| former);
         let mut records = vec![LedgerRecord::Opened { node, incarnation: self.incarnation }];
         if self.admitted {
             records.push(LedgerRecord::Admitted);
         }
         records.push(LedgerRecord::Term(self.term));
-        if self.upkeep != Upkeep::Open {
-            records.push(LedgerRecord::Upkeep(self.upkeep));
+        if self.maintenance != Maintenance::Open {
+            records.push(LedgerRecord::Maintenance(self.maintenance));
         }
         for (replica, entry) in &self.entries {
             if let Some(token) = entry.slot.closed {
@@ -163,8 +163,8 @@ impl Ledger {
                     if phase == HeldPhase::Stopping {
                         records.push(LedgerRecord::Stopping { replica: replica.clone(), token });
                     }
-                    if let Some(reference) = entry.left.clone() {
-                        records.push(LedgerRecord::Left { replica, token, reference });
+                    if let Some(reference) = entry.checkpoint.clone() {
+                        records.push(LedgerRecord::Checkpoint { replica, token, reference });
                     }
                 }
                 _ => records.push(LedgerRecord::Reserved {

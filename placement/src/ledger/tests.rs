@@ -1,3 +1,5 @@
+//! Tests of a node's ledger.
+
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
 use codeco_protocol::messages::ClosedReason;
 use codeco_protocol::token::{Attempt, Epoch, MandateId};
@@ -179,7 +181,7 @@ fn ledger_keeps_to_what_was_reserved_and_answers_for_what_it_has_committed() {
     node.commit(0, token(1, 1), spec(600, PartitionPolicy::Fence));
     let again = node.commit(0, token(1, 1), more);
     assert!(matches!(answers(&again)[..], [ControlMessage::Committed { .. }]), "{again:?}");
-    assert_eq!(node.ledger.promised(), Resources::new(MilliCpu(600), Bytes(0)), "and changes nothing");
+    assert_eq!(node.ledger.allocated(), Resources::new(MilliCpu(600), Bytes(0)), "and changes nothing");
 }
 
 #[test]
@@ -454,7 +456,7 @@ fn ledger_ordered_under_a_term_above_which_there_is_none_does_not_obey() {
         assert_eq!(node.ledger.term(), term, "{order:?}");
     }
     // A lead that had to pick a term above the highest accepted hearsay term is still obeyed.
-    let term = Term { number: Term::HEARSAY_MAX + 1, owner: LEAD };
+    let term = Term { number: Term::REPORTED_MAX + 1, owner: LEAD };
     node.order(ControlMessage::Fence { term });
     assert_eq!(node.ledger.term(), term);
 }
@@ -488,7 +490,7 @@ fn ledger_closes_for_good_what_its_runtime_rejects_and_keeps_promises_when_its_n
     let small = Resources::new(MilliCpu(500), Bytes(0));
     node.feed(LedgerInput::Capacity { capacity: small, foreign: Resources::default() });
     node.feed(LedgerInput::Tick);
-    assert_eq!(node.ledger.promised().cpu, MilliCpu(800));
+    assert_eq!(node.ledger.allocated().cpu, MilliCpu(800));
 
     let fact = RuntimeFact::Rejected("OutOfcpu".into());
     let out = node.feed(LedgerInput::Runtime { replica: replica(0), token: token(1, 1), fact });
@@ -522,7 +524,7 @@ fn ledger_does_not_run_again_after_a_restart_what_has_done_its_work() {
     assert_eq!(starts(&node.restart()), 1);
 }
 
-mod left;
+mod handover;
 
 #[test]
 fn ledger_frees_the_room_of_a_finished_job_for_good() {

@@ -17,8 +17,8 @@ const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
 /// The result of matching one node against a pod template.
 #[derive(Debug, Clone)]
-pub(super) struct View {
-    pub(super) obstacle: Option<Reason>,
+pub(super) struct NodeMatch {
+    pub(super) filter_reason: Option<Reason>,
     /// True if the node satisfies the template's selector and node affinity.
     pub(super) is_selected: bool,
     /// True if the template tolerates the node's taints.
@@ -27,27 +27,32 @@ pub(super) struct View {
 
 /// The results of matching all nodes against one pod template.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Fitness {
+pub(super) struct TemplateMatches {
     /// Number of the last node change that these results include.
-    seen: u64,
+    computed_at: u64,
     used: u64,
     /// For each node, true if it passes the filters.
-    pub(super) clear: Vec<bool>,
-    pub(super) views: Vec<View>,
+    pub(super) feasible: Vec<bool>,
+    pub(super) matches: Vec<NodeMatch>,
     /// Two scores per node, from 0 to 1: for preferred affinity, and for having no untolerated
     /// `PreferNoSchedule` taint.
-    pub(super) liking: Vec<[f32; 2]>,
+    pub(super) scores: Vec<[f32; 2]>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Templates {
-    known: BTreeMap<Arc<Demand>, Arc<Fitness>>,
+    known: BTreeMap<Arc<Demand>, Arc<TemplateMatches>>,
     uses: u64,
 }
 
 impl Templates {
     /// Returns the match results for `demand`. `changes` is the number of the last change of any node.
-    pub(super) fn fitness(&mut self, demand: &Arc<Demand>, nodes: &[Node], changes: u64) -> Arc<Fitness> {
+    pub(super) fn matches_for(
+        &mut self,
+        demand: &Arc<Demand>,
+        nodes: &[Node],
+        changes: u64,
+    ) -> Arc<TemplateMatches> {
         self.uses += 1;
         if self.known.len() >= TEMPLATES_MAX && !self.known.contains_key(demand) {
             let oldest = self.known.iter().min_by_key(|(_, fitness)| fitness.used);
@@ -58,23 +63,23 @@ impl Templates {
         let entry = self.known.entry(Arc::clone(demand)).or_default();
         let fitness = Arc::make_mut(entry);
         fitness.used = self.uses;
-        if fitness.seen < changes {
+        if fitness.computed_at < changes {
             for (at, node) in nodes.iter().enumerate() {
-                let known = at < fitness.views.len();
-                if known && node.changed <= fitness.seen {
+                let known = at < fitness.matches.len();
+                if known && node.changed <= fitness.computed_at {
                     continue;
                 }
-                let (view, liking) = (demand.view(node), demand.liking(&node.spec));
+                let (view, liking) = (demand.match_node(node), demand.preference_scores(&node.spec));
                 if known {
-                    (fitness.clear[at], fitness.liking[at]) = (view.obstacle.is_none(), liking);
-                    fitness.views[at] = view;
+                    (fitness.feasible[at], fitness.scores[at]) = (view.filter_reason.is_none(), liking);
+                    fitness.matches[at] = view;
                 } else {
-                    fitness.clear.push(view.obstacle.is_none());
-                    fitness.liking.push(liking);
-                    fitness.views.push(view);
+                    fitness.feasible.push(view.filter_reason.is_none());
+                    fitness.scores.push(liking);
+                    fitness.matches.push(view);
                 }
             }
-            fitness.seen = changes;
+            fitness.computed_at = changes;
         }
         Arc::clone(entry)
     }
@@ -83,7 +88,7 @@ impl Templates {
 impl NodeTerm {
     /// Returns `true` if the term matches the node.
     #[must_use]
-    pub fn holds(&self, node: &NodeSpec) -> bool {
+    pub fn matches(&self, node: &NodeSpec) -> bool {
         let any = Selector::default();
         (self.labels != any || self.fields != any)
             && self.labels.matches(|key| node.labels.get(key).map(String::as_str))
@@ -99,7 +104,7 @@ impl Demand {
     /// Returns `true` if the node satisfies the pod's selector and required node affinity.
     fn is_selected(&self, node: &NodeSpec) -> bool {
         self.selector.matches(|key| node.labels.get(key).map(String::as_str))
-            && self.any_of.as_ref().is_none_or(|terms| terms.iter().any(|term| term.holds(node)))
+            && self.any_of.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(node)))
     }
 
     /// Returns `true` if the pod tolerates all of the node's taints, other than `PreferNoSchedule` ones.
@@ -108,7 +113,7 @@ impl Demand {
         node.taints.iter().filter(away).all(|taint| self.tolerates(taint))
     }
 
-    fn view(&self, node: &Node) -> View {
+    fn match_node(&self, node: &Node) -> NodeMatch {
         let node = &node.spec;
         let (is_selected, is_tolerated) = (self.is_selected(node), self.is_tolerated(node));
         let cordoned = Taint { key: CORDONED.to_owned(), value: String::new(), effect: Effect::NoSchedule };
@@ -118,18 +123,19 @@ impl Demand {
             Some(Reason::Taint)
         } else if !is_selected {
             Some(Reason::Affinity)
-        } else if !self.volumes.iter().all(|terms| terms.iter().any(|term| term.holds(node))) {
+        } else if !self.volumes.iter().all(|terms| terms.iter().any(|term| term.matches(node))) {
             Some(Reason::Volume)
         } else {
             None
         };
-        View { obstacle, is_selected, is_tolerated }
+        NodeMatch { filter_reason: obstacle, is_selected, is_tolerated }
     }
 
     #[allow(clippy::cast_precision_loss)]
-    fn liking(&self, node: &NodeSpec) -> [f32; 2] {
-        let all: u32 = self.liked.iter().map(|(weight, _)| weight).sum();
-        let met: u32 = self.liked.iter().filter(|(_, term)| term.holds(node)).map(|(weight, _)| weight).sum();
+    fn preference_scores(&self, node: &NodeSpec) -> [f32; 2] {
+        let all: u32 = self.preferred.iter().map(|(weight, _)| weight).sum();
+        let met: u32 =
+            self.preferred.iter().filter(|(_, term)| term.matches(node)).map(|(weight, _)| weight).sum();
         let avoided = node.taints.iter().filter(|taint| taint.effect == Effect::PreferNoSchedule);
         let avoided = avoided.filter(|taint| !self.tolerates(taint)).count();
         [if all == 0 { 0.0 } else { met as f32 / all as f32 }, 1.0 / (1 + avoided) as f32]

@@ -33,7 +33,7 @@ use counts::{Counts, Namespaces};
 use demand::Templates;
 pub use preempt::{Budget, Eviction};
 pub use queue::Queue;
-pub use reason::{Reason, Unfit};
+pub use reason::{FitError, Reason};
 use rules::{Rules, Sources, Topologies};
 pub use shadow::Shadow;
 pub use spec::{
@@ -66,7 +66,7 @@ struct Node {
 
 /// A node's common resources, which decide for most pods. Stored compactly for cache locality.
 #[derive(Debug, Default, Clone, Copy)]
-struct Room {
+struct NodeResources {
     allocatable: [u64; COMMON.len()],
     used: [u64; COMMON.len()],
     /// Reciprocal of each allocatable amount.
@@ -74,14 +74,14 @@ struct Room {
 }
 
 #[derive(Debug)]
-struct Placed {
+struct PlacedPod {
     pod: Arc<PodSpec>,
     node: usize,
 }
 
 /// Resources reserved for a pod while its preemption victims terminate.
 #[derive(Debug)]
-struct Promise {
+struct Nomination {
     node: usize,
     priority: i32,
     wants: Amounts,
@@ -104,12 +104,12 @@ pub struct Choice {
 #[derive(Debug, Default)]
 pub struct Scheduler {
     nodes: Vec<Node>,
-    rooms: Vec<Room>,
+    resources: Vec<NodeResources>,
     by_name: BTreeMap<String, usize>,
     /// Free indices in `nodes`, left by removed nodes.
     vacant: Vec<usize>,
-    pods: BTreeMap<String, Placed>,
-    promises: BTreeMap<String, Promise>,
+    pods: BTreeMap<String, PlacedPod>,
+    nominations: BTreeMap<String, Nomination>,
     budgets: Vec<Budget>,
     namespaces: Namespaces,
     counts: Counts,
@@ -127,7 +127,7 @@ impl Scheduler {
     /// Adds or updates a node.
     pub fn set_node(&mut self, spec: NodeSpec) {
         let at = self.node_at(&spec.name);
-        let (node, room) = (&mut self.nodes[at], &mut self.rooms[at]);
+        let (node, room) = (&mut self.nodes[at], &mut self.resources[at]);
         room.allocatable = spec.allocatable.common;
         #[allow(clippy::cast_precision_loss)]
         let per_unit = |amount: u64| if amount == 0 { 0.0 } else { 1.0 / amount as f32 };
@@ -161,11 +161,11 @@ impl Scheduler {
         let (pods, others_used) = (BTreeSet::new(), BTreeMap::new());
         let node = Node { spec, is_known: false, changed: self.changes, pods, others_used };
         let at = if let Some(at) = self.vacant.pop() {
-            (self.nodes[at], self.rooms[at]) = (node, Room::default());
+            (self.nodes[at], self.resources[at]) = (node, NodeResources::default());
             at
         } else {
             self.nodes.push(node);
-            self.rooms.push(Room::default());
+            self.resources.push(NodeResources::default());
             self.nodes.len() - 1
         };
         self.by_name.insert(name.to_owned(), at);
@@ -176,7 +176,7 @@ impl Scheduler {
         let node = &self.nodes[at];
         if !node.is_known && node.pods.is_empty() {
             self.by_name.remove(&node.spec.name);
-            self.promises.retain(|_, promise| promise.node != at);
+            self.nominations.retain(|_, promise| promise.node != at);
             self.vacant.push(at);
         }
     }
@@ -185,7 +185,7 @@ impl Scheduler {
     pub fn set_namespace(&mut self, name: &str, labels: Labels) {
         if self.namespaces.get(name) != Some(&labels) {
             self.namespaces.insert(name.to_owned(), labels);
-            self.counts.forget();
+            self.counts.invalidate();
         }
     }
 
@@ -202,36 +202,36 @@ impl Scheduler {
             }
             self.remove_pod(&pod.uid.clone());
         }
-        self.promises.remove(&pod.uid);
+        self.nominations.remove(&pod.uid);
         let at = self.node_at(node);
         self.count(&pod, at, true);
-        self.pods.insert(pod.uid.clone(), Placed { pod, node: at });
+        self.pods.insert(pod.uid.clone(), PlacedPod { pod, node: at });
     }
 
     /// Removes a pod that has ended or failed to bind.
     pub fn remove_pod(&mut self, uid: &str) {
-        self.promises.remove(uid);
-        let Some(Placed { pod, node }) = self.pods.remove(uid) else { return };
+        self.nominations.remove(uid);
+        let Some(PlacedPod { pod, node }) = self.pods.remove(uid) else { return };
         self.count(&pod, node, false);
         self.vacate(node);
     }
 
-    fn count(&mut self, pod: &PodSpec, at: usize, comes: bool) {
-        let (node, used) = (&mut self.nodes[at], &mut self.rooms[at].used);
+    fn count(&mut self, pod: &PodSpec, at: usize, is_added: bool) {
+        let (node, used) = (&mut self.nodes[at], &mut self.resources[at].used);
         let step = |sum: u64, more: u64| {
-            if comes { sum.saturating_add(more) } else { sum.saturating_sub(more) }
+            if is_added { sum.saturating_add(more) } else { sum.saturating_sub(more) }
         };
-        used.iter_mut().zip(pod.wants.common).for_each(|(used, more)| *used = step(*used, more));
-        for (name, more) in &pod.wants.others {
+        used.iter_mut().zip(pod.requests.common).for_each(|(used, more)| *used = step(*used, more));
+        for (name, more) in &pod.requests.others {
             let used = node.others_used.entry(name.clone()).or_default();
             *used = step(*used, *more);
         }
-        if comes {
+        if is_added {
             node.pods.insert(pod.uid.clone());
         } else {
             node.pods.remove(&pod.uid);
         }
-        self.counts.change(pod, at, comes, &self.namespaces);
+        self.counts.change(pod, at, is_added, &self.namespaces);
     }
 
     /// Returns the number of pods on nodes.
@@ -263,33 +263,33 @@ impl Scheduler {
     ///
     /// # Errors
     /// The reasons why no node fits.
-    pub fn choose(&mut self, pod: &PodSpec) -> Result<Choice, Unfit> {
+    pub fn choose(&mut self, pod: &PodSpec) -> Result<Choice, FitError> {
         let rules = self.rules(pod);
-        let fitness = self.templates.fitness(&pod.demand, &self.nodes, self.changes);
+        let fitness = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
         let (mut best, mut most, mut fitting) = (None, f32::NEG_INFINITY, 0);
         let count = self.nodes.len();
         let turn = self.turn.min(count);
-        let is_plain = pod.wants.others.is_empty() && pod.ports.is_empty();
-        let (is_free, has_promises) = (rules.is_empty(), !self.promises.is_empty());
+        let is_plain = pod.requests.others.is_empty() && pod.ports.is_empty();
+        let (is_free, has_promises) = (rules.is_empty(), !self.nominations.is_empty());
         for at in (turn..count).chain(0..turn) {
-            if !fitness.clear[at]
+            if !fitness.feasible[at]
                 || !self.nodes[at].is_known
-                || !self.rooms[at].takes(&pod.wants.common)
-                || (has_promises && !self.keeps_promises(pod, at))
+                || !self.resources[at].fits(&pod.requests.common)
+                || (has_promises && !self.fits_with_nominations(pod, at))
                 || (!is_plain && self.shortage(pod, at).is_some())
-                || (!is_free && rules.obstacle(at).is_some())
+                || (!is_free && rules.filter_reason(at).is_some())
             {
                 continue;
             }
             fitting += 1;
-            let score = self.score(pod, at, fitness.liking[at], &rules);
+            let score = self.score(pod, at, fitness.scores[at], &rules);
             let score: f32 = score.iter().zip(PARTS).map(|(part, (_, weight))| part * weight).sum();
             if score > most {
                 (best, most) = (Some(at), score);
             }
         }
         let Some(at) = best else { return Err(self.unfit(pod, &rules)) };
-        let parts = self.score(pod, at, fitness.liking[at], &rules);
+        let parts = self.score(pod, at, fitness.scores[at], &rules);
         let parts = parts.into_iter().zip(PARTS).map(|(part, (name, weight))| (name, part, weight));
         let (node, parts) = (self.nodes[at].spec.name.clone(), parts.collect());
         self.turn = at + 1;
@@ -298,27 +298,27 @@ impl Scheduler {
 
     /// Returns the reasons why a pod does not fit on `node`; empty if it fits.
     #[must_use]
-    pub fn lacks(&mut self, pod: &PodSpec, node: &str) -> Vec<Reason> {
+    pub fn check_node(&mut self, pod: &PodSpec, node: &str) -> Vec<Reason> {
         let rules = self.rules(pod);
         match self.by_name.get(node).copied().filter(|at| self.nodes[*at].is_known) {
-            Some(at) => self.obstacles(pod, at, &rules),
+            Some(at) => self.filter_reasons(pod, at, &rules),
             None => vec![Reason::Affinity],
         }
     }
 
     fn rules(&mut self, pod: &PodSpec) -> Rules {
-        let fitness = self.templates.fitness(&pod.demand, &self.nodes, self.changes);
+        let fitness = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
         let pods = self.pods.values().map(|placed| (&*placed.pod, placed.node));
         let (nodes, changes, namespaces) = (&self.nodes[..], self.changes, &self.namespaces);
-        let sources = Sources { nodes, changes, fitness: &fitness, namespaces, pods };
+        let sources = Sources { nodes, changes, template_matches: &fitness, namespaces, pods };
         Rules::new(pod, &mut self.counts, &mut self.topologies, &sources)
     }
 
-    fn unfit(&mut self, pod: &PodSpec, rules: &Rules) -> Unfit {
-        let mut unfit = Unfit { nodes: self.nodes(), ..Unfit::default() };
+    fn unfit(&mut self, pod: &PodSpec, rules: &Rules) -> FitError {
+        let mut unfit = FitError { nodes: self.nodes(), ..FitError::default() };
         for at in 0..self.nodes.len() {
             if self.nodes[at].is_known {
-                for reason in self.obstacles(pod, at, rules) {
+                for reason in self.filter_reasons(pod, at, rules) {
                     *unfit.reasons.entry(reason).or_default() += 1;
                 }
             }
@@ -327,9 +327,9 @@ impl Scheduler {
     }
 
     /// Returns all resource shortages of a node, or else the first other filter reason.
-    fn obstacles(&mut self, pod: &PodSpec, at: usize, rules: &Rules) -> Vec<Reason> {
-        let fitness = self.templates.fitness(&pod.demand, &self.nodes, self.changes);
-        let own = fitness.views[at].obstacle.clone();
+    fn filter_reasons(&mut self, pod: &PodSpec, at: usize, rules: &Rules) -> Vec<Reason> {
+        let fitness = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
+        let own = fitness.matches[at].filter_reason.clone();
         if let Some(reason) = own.clone().filter(|reason| *reason < Reason::Ports) {
             return vec![reason];
         }
@@ -338,7 +338,7 @@ impl Scheduler {
             return short;
         }
         let in_use = rules.claim_in_use.then_some(Reason::ClaimInUse);
-        in_use.or(own).or_else(|| rules.obstacle(at)).into_iter().collect()
+        in_use.or(own).or_else(|| rules.filter_reason(at)).into_iter().collect()
     }
 
     fn shortage(&self, pod: &PodSpec, at: usize) -> Option<Reason> {
@@ -347,24 +347,24 @@ impl Scheduler {
 
     /// Returns the node's port conflicts or resource shortages for a pod.
     fn shortages(&self, pod: &PodSpec, at: usize) -> Vec<Reason> {
-        let (node, room) = (&self.nodes[at], &self.rooms[at]);
+        let (node, room) = (&self.nodes[at], &self.resources[at]);
         let there = || node.pods.iter().filter_map(|uid| Some(&self.pods.get(uid)?.pod));
         let collides =
             |port: &HostPort| there().flat_map(|other| &other.ports).any(|other| port.collides(other));
         if !pod.ports.is_empty() && pod.ports.iter().any(collides) {
             return vec![Reason::Ports];
         }
-        let kept = self.kept(pod, at);
+        let kept = self.nominated_resources(pod, at);
         let mut short: Vec<Reason> = (0..COMMON.len())
             .filter(|which| {
-                let (wants, used) = (pod.wants.common[*which], room.used[*which]);
+                let (wants, used) = (pod.requests.common[*which], room.used[*which]);
                 wants > 0
                     && used.saturating_add(kept.common[*which]).saturating_add(wants)
                         > room.allocatable[*which]
             })
             .map(Reason::Common)
             .collect();
-        for (name, wants) in pod.wants.others.iter().filter(|(_, wants)| **wants > 0) {
+        for (name, wants) in pod.requests.others.iter().filter(|(_, wants)| **wants > 0) {
             let of = |amounts: &BTreeMap<String, u64>| amounts.get(name).copied().unwrap_or(0);
             let taken = of(&node.others_used).saturating_add(of(&kept.others)).saturating_add(*wants);
             if taken > of(&node.spec.allocatable.others) {
@@ -375,9 +375,9 @@ impl Scheduler {
     }
 
     /// Returns the resources reserved on a node for nominated pods of equal or higher priority.
-    fn kept(&self, pod: &PodSpec, at: usize) -> Amounts {
+    fn nominated_resources(&self, pod: &PodSpec, at: usize) -> Amounts {
         let mut kept = Amounts::default();
-        for (uid, promise) in &self.promises {
+        for (uid, promise) in &self.nominations {
             if promise.node == at && promise.priority >= pod.priority && *uid != pod.uid {
                 kept.add(&promise.wants);
             }
@@ -385,28 +385,28 @@ impl Scheduler {
         kept
     }
 
-    fn keeps_promises(&self, pod: &PodSpec, at: usize) -> bool {
-        let kept = self.kept(pod, at);
-        let mut room = self.rooms[at];
+    fn fits_with_nominations(&self, pod: &PodSpec, at: usize) -> bool {
+        let kept = self.nominated_resources(pod, at);
+        let mut room = self.resources[at];
         room.used.iter_mut().zip(kept.common).for_each(|(used, more)| *used = used.saturating_add(more));
-        room.takes(&pod.wants.common)
+        room.fits(&pod.requests.common)
     }
 
-    fn score(&self, pod: &PodSpec, at: usize, liking: [f32; 2], rules: &Rules) -> [f32; 6] {
-        let room = &self.rooms[at];
-        let share = |which: usize| room.share(which, pod.wants.common[which]);
+    fn score(&self, pod: &PodSpec, at: usize, preferences: [f32; 2], rules: &Rules) -> [f32; 6] {
+        let room = &self.resources[at];
+        let share = |which: usize| room.share(which, pod.requests.common[which]);
         let (cpu, memory, pods) = (share(CPU), share(MEMORY), share(PODS));
         let used = (cpu + memory + pods) / 3.0;
         // Bin packing prefers full nodes and ignores the balance between resources.
         let (free, balance) = if self.packs { (used, 0.0) } else { (1.0 - used, 1.0 - (cpu - memory).abs()) };
-        let [spread, neighbours] = if rules.is_empty() { [0.0; 2] } else { rules.liking(at) };
-        [free, balance, liking[0], liking[1], spread, neighbours]
+        let [spread, neighbours] = if rules.is_empty() { [0.0; 2] } else { rules.preference_scores(at) };
+        [free, balance, preferences[0], preferences[1], spread, neighbours]
     }
 }
 
-impl Room {
+impl NodeResources {
     /// Returns `true` if the requests fit. A request of zero fits even if that resource is overcommitted.
-    fn takes(&self, wants: &[u64; COMMON.len()]) -> bool {
+    fn fits(&self, wants: &[u64; COMMON.len()]) -> bool {
         (0..COMMON.len())
             .all(|which| wants[which] == 0 || self.used[which] + wants[which] <= self.allocatable[which])
     }

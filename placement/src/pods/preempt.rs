@@ -7,7 +7,7 @@ use codeco_protocol::api::Selector;
 
 use super::reason::Reason;
 use super::spec::PodSpec;
-use super::{Promise, Scheduler};
+use super::{Nomination, Scheduler};
 
 /// Maximum number of candidate nodes compared.
 const CANDIDATES_MAX: usize = 100;
@@ -34,7 +34,7 @@ pub struct Eviction {
 
 /// The cost of an eviction, compared in this order: violated budgets, the highest victim priority, the sum of
 /// the victims' priorities, their number, and the running time of the highest-priority victim.
-type Harm = (usize, i32, i64, usize, Reverse<i64>);
+type EvictionCost = (usize, i32, i64, usize, Reverse<i64>);
 
 impl Scheduler {
     /// Chooses victims for a pod that fits nowhere. The freed resources are reserved for the pod until it is
@@ -43,7 +43,7 @@ impl Scheduler {
         if !pod.preempts {
             return None;
         }
-        let mut best: Option<(Harm, usize, Vec<Arc<PodSpec>>)> = None;
+        let mut best: Option<(EvictionCost, usize, Vec<Arc<PodSpec>>)> = None;
         let (count, turn) = (self.nodes.len(), self.turn);
         let mut tried = 0;
         for at in (0..count).map(|step| (turn + step) % count) {
@@ -57,34 +57,34 @@ impl Scheduler {
             }
         }
         let (_, at, victims) = best?;
-        let promise = Promise { node: at, priority: pod.priority, wants: pod.wants.clone() };
-        self.promises.insert(pod.uid.clone(), promise);
+        let promise = Nomination { node: at, priority: pod.priority, wants: pod.requests.clone() };
+        self.nominations.insert(pod.uid.clone(), promise);
         Some(Eviction { node: self.nodes[at].spec.name.clone(), victims })
     }
 
     /// Releases the resources reserved for a pod.
-    pub fn drop_promise(&mut self, uid: &str) {
-        self.promises.remove(uid);
+    pub fn drop_nomination(&mut self, uid: &str) {
+        self.nominations.remove(uid);
     }
 
-    fn victims_on(&mut self, at: usize, pod: &PodSpec) -> Option<(Harm, Vec<Arc<PodSpec>>)> {
+    fn victims_on(&mut self, at: usize, pod: &PodSpec) -> Option<(EvictionCost, Vec<Arc<PodSpec>>)> {
         let node = &self.nodes[at];
         let there = node.pods.iter().filter_map(|uid| Some(Arc::clone(&self.pods.get(uid)?.pod)));
         let mut lesser: Vec<Arc<PodSpec>> =
-            there.filter(|other| other.yields && other.priority < pod.priority).collect();
+            there.filter(|other| other.is_preemptible && other.priority < pod.priority).collect();
         if !node.is_known || lesser.is_empty() {
             return None;
         }
         // Evictions cannot help if the node itself is unsuitable.
-        let fitness = self.templates.fitness(&pod.demand, &self.nodes, self.changes);
-        if fitness.views[at].obstacle.is_some() {
+        let fitness = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
+        if fitness.matches[at].filter_reason.is_some() {
             return None;
         }
         let name = node.spec.name.clone();
         // Try to spare pods in this order: those that would violate a budget, then by higher priority, then
         // by longer running time.
         let broken = self.breaks_budget(&lesser);
-        lesser.sort_by_key(|other| (!broken.contains(&other.uid), Reverse(other.priority), other.since));
+        lesser.sort_by_key(|other| (!broken.contains(&other.uid), Reverse(other.priority), other.started_at));
         lesser.iter().for_each(|other| self.remove_pod(&other.uid));
         let mut victims = Vec::new();
         let fits = self.fits(pod, at);
@@ -96,17 +96,17 @@ impl Scheduler {
             }
         }
         victims.iter().for_each(|other| self.set_pod(Arc::clone(other), &name));
-        let first = victims.iter().max_by_key(|other| (other.priority, Reverse(other.since)))?;
+        let first = victims.iter().max_by_key(|other| (other.priority, Reverse(other.started_at)))?;
         let broken = victims.iter().filter(|other| broken.contains(&other.uid)).count();
         // Offset each priority from the lowest possible, so that two low-priority victims cost more than one.
         let sum = victims.iter().map(|other| i64::from(other.priority) - i64::from(i32::MIN)).sum();
-        let harm = (broken, first.priority, sum, victims.len(), Reverse(first.since));
+        let harm = (broken, first.priority, sum, victims.len(), Reverse(first.started_at));
         Some((harm, victims))
     }
 
     fn fits(&mut self, pod: &PodSpec, at: usize) -> bool {
         let rules = self.rules(pod);
-        self.obstacles(pod, at, &rules).is_empty()
+        self.filter_reasons(pod, at, &rules).is_empty()
     }
 
     /// Returns the uids of those `pods` whose eviction would violate a budget.
@@ -131,7 +131,7 @@ impl Scheduler {
 impl Reason {
     /// Returns `true` if evicting other pods may remove this reason.
     #[must_use]
-    pub fn may_pass(&self) -> bool {
+    pub fn is_resolvable_by_preemption(&self) -> bool {
         !matches!(self, Self::Unschedulable | Self::Taint | Self::Affinity | Self::Volume | Self::SpreadLabel)
     }
 }

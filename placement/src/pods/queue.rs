@@ -9,11 +9,11 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::spec::PodSpec;
 
 /// Initial back-off of an unschedulable pod; doubles with each failure.
-const PAUSE_FIRST: Micros = Micros::from_secs(1);
+const BACKOFF_FIRST: Micros = Micros::from_secs(1);
 /// Maximum back-off.
-const PAUSE_MAX: Micros = Micros::from_secs(10);
+const BACKOFF_MAX: Micros = Micros::from_secs(10);
 /// Time after which an unschedulable pod is retried even if nothing in the cluster has changed.
-const PAUSE_CALM: Micros = Micros::from_secs(300);
+const RETRY_IF_UNCHANGED: Micros = Micros::from_secs(300);
 
 #[derive(Debug)]
 struct Entry {
@@ -21,11 +21,11 @@ struct Entry {
     arrived: u64,
     refusals: u32,
     /// The pod's back-off; `None` if it is ready to be scheduled.
-    rests: Option<Rest>,
+    backoff: Option<RetryTimes>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Rest {
+struct RetryTimes {
     /// Retry time if the cluster has changed.
     until: BootTime,
     /// Retry time if it has not.
@@ -37,7 +37,7 @@ struct Rest {
 pub struct Queue {
     pods: BTreeMap<String, Entry>,
     ready: BTreeSet<(Reverse<i32>, u64, String)>,
-    resting: BTreeSet<(BootTime, String)>,
+    backing_off: BTreeSet<(BootTime, String)>,
     arrivals: u64,
 }
 
@@ -55,16 +55,16 @@ impl Queue {
         let uid = pod.uid.clone();
         self.remove(&uid);
         self.ready.insert((Reverse(pod.priority), arrived, uid.clone()));
-        self.pods.insert(uid, Entry { pod, arrived, refusals: 0, rests: None });
+        self.pods.insert(uid, Entry { pod, arrived, refusals: 0, backoff: None });
     }
 
     /// Removes a pod.
     pub fn remove(&mut self, uid: &str) {
         let Some(entry) = self.pods.remove(uid) else { return };
-        match entry.rests {
+        match entry.backoff {
             Some(rest) => {
-                self.resting.remove(&(rest.until, uid.to_owned()));
-                self.resting.remove(&(rest.at_most, uid.to_owned()));
+                self.backing_off.remove(&(rest.until, uid.to_owned()));
+                self.backing_off.remove(&(rest.at_most, uid.to_owned()));
             }
             None => {
                 self.ready.remove(&(Reverse(entry.pod.priority), entry.arrived, uid.to_owned()));
@@ -75,10 +75,10 @@ impl Queue {
     /// Returns the next pod to schedule. It stays first in the queue until [`Self::remove`] or
     /// [`Self::refuse`].
     pub fn next(&mut self, now: BootTime) -> Option<Arc<PodSpec>> {
-        while let Some((_, uid)) = self.resting.first().filter(|(until, _)| *until <= now).cloned() {
-            self.resting.pop_first();
+        while let Some((_, uid)) = self.backing_off.first().filter(|(until, _)| *until <= now).cloned() {
+            self.backing_off.pop_first();
             if let Some(entry) = self.pods.get_mut(&uid) {
-                entry.rests = None;
+                entry.backoff = None;
                 self.ready.insert((Reverse(entry.pod.priority), entry.arrived, uid));
             }
         }
@@ -88,39 +88,39 @@ impl Queue {
 
     /// Marks a pod as unschedulable. It is retried once the cluster has changed and its back-off is over.
     pub fn refuse(&mut self, uid: &str, now: BootTime) {
-        self.rest(uid, now, PAUSE_CALM);
+        self.back_off(uid, now, RETRY_IF_UNCHANGED);
     }
 
     /// Backs off a pod that its chosen node rejected. It is retried even if nothing changes.
     pub fn postpone(&mut self, uid: &str, now: BootTime) {
-        self.rest(uid, now, Micros(0));
+        self.back_off(uid, now, Micros(0));
     }
 
-    fn rest(&mut self, uid: &str, now: BootTime, calm: Micros) {
-        let Some(entry) = self.pods.get_mut(uid).filter(|entry| entry.rests.is_none()) else { return };
+    fn back_off(&mut self, uid: &str, now: BootTime, retry_if_unchanged: Micros) {
+        let Some(entry) = self.pods.get_mut(uid).filter(|entry| entry.backoff.is_none()) else { return };
         self.ready.remove(&(Reverse(entry.pod.priority), entry.arrived, uid.to_owned()));
-        let pause = Micros(PAUSE_FIRST.0 << entry.refusals.min(10)).min(PAUSE_MAX);
+        let pause = Micros(BACKOFF_FIRST.0 << entry.refusals.min(10)).min(BACKOFF_MAX);
         entry.refusals += 1;
-        let rest = Rest { until: now + pause, at_most: now + calm.max(pause) };
-        entry.rests = Some(rest);
-        self.resting.insert((rest.at_most, uid.to_owned()));
+        let rest = RetryTimes { until: now + pause, at_most: now + retry_if_unchanged.max(pause) };
+        entry.backoff = Some(rest);
+        self.backing_off.insert((rest.at_most, uid.to_owned()));
     }
 
     /// Signals a cluster change that may help: unschedulable pods are retried as soon as their back-off is
     /// over.
-    pub fn stir(&mut self) {
-        let resting = std::mem::take(&mut self.resting);
+    pub fn on_cluster_change(&mut self) {
+        let resting = std::mem::take(&mut self.backing_off);
         let until = |(at, uid): (BootTime, String)| {
-            let rest = self.pods.get(&uid).and_then(|entry| entry.rests);
+            let rest = self.pods.get(&uid).and_then(|entry| entry.backoff);
             (rest.map_or(at, |rest| rest.until), uid)
         };
-        self.resting = resting.into_iter().map(until).collect();
+        self.backing_off = resting.into_iter().map(until).collect();
     }
 
     /// Returns the time at which the next back-off ends.
     #[must_use]
-    pub fn wakes(&self) -> Option<BootTime> {
-        self.resting.first().map(|(until, _)| *until)
+    pub fn next_retry(&self) -> Option<BootTime> {
+        self.backing_off.first().map(|(until, _)| *until)
     }
 
     /// Returns the number of queued pods.

@@ -31,15 +31,15 @@ pub enum Reason {
     /// A topology spread constraint would be violated.
     Spread,
     /// The pod's required pod affinity is not satisfied.
-    Near,
+    PodAffinity,
     /// The pod's required anti-affinity is not satisfied.
-    Apart,
+    PodAntiAffinity,
     /// An existing pod's anti-affinity rejects this pod.
-    Unwelcome,
+    ExistingAntiAffinity,
     /// The caller has excluded the node.
     Excluded,
     /// The node is too far from the other end of a channel, or the delay is unknown.
-    Far,
+    TooFar,
 }
 
 impl fmt::Display for Reason {
@@ -61,11 +61,11 @@ impl fmt::Display for Reason {
                 "node(s) didn't match pod topology spread constraints (missing required label)"
             }
             Self::Spread => "node(s) didn't match pod topology spread constraints",
-            Self::Near => "node(s) didn't match pod affinity rules",
-            Self::Apart => "node(s) didn't match pod anti-affinity rules",
-            Self::Unwelcome => "node(s) didn't satisfy existing pods anti-affinity rules",
+            Self::PodAffinity => "node(s) didn't match pod affinity rules",
+            Self::PodAntiAffinity => "node(s) didn't match pod anti-affinity rules",
+            Self::ExistingAntiAffinity => "node(s) didn't satisfy existing pods anti-affinity rules",
             Self::Excluded => "node(s) were excluded",
-            Self::Far => "node(s) were too far from the other end of a channel",
+            Self::TooFar => "node(s) were too far from the other end of a channel",
         };
         f.write_str(text)
     }
@@ -73,14 +73,14 @@ impl fmt::Display for Reason {
 
 /// The reasons why no node fits a pod.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Unfit {
+pub struct FitError {
     /// Total number of nodes.
     pub nodes: usize,
     /// Number of nodes rejected for each reason.
     pub reasons: BTreeMap<Reason, usize>,
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for FitError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "0/{} nodes are available", self.nodes)?;
         let mut parts: Vec<String> =

@@ -5,38 +5,38 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Node;
-use super::counts::{Count, Counts, Kind, Namespaces};
-use super::demand::Fitness;
+use super::counts::{Count, Counts, Namespaces, PodFilter};
+use super::demand::TemplateMatches;
 use super::reason::Reason;
 use super::spec::{AffinityTerm, PodSelector, PodSpec, Spread};
 
 /// Maximum number of cached topologies.
 const TOPOLOGIES_MAX: usize = 64;
 /// Domain index of a node that lacks the topology label.
-const NOWHERE: u32 = u32::MAX;
+const NO_DOMAIN: u32 = u32::MAX;
 
 /// Nodes grouped into topology domains by the value of a label.
 #[derive(Debug, Default)]
 pub(super) struct Topology {
-    seen: u64,
-    place: Vec<u32>,
-    places: usize,
+    computed_at: u64,
+    domain: Vec<u32>,
+    domains: usize,
 }
 
 impl Topology {
     fn new(label: &str, nodes: &[Node], changes: u64) -> Self {
         let mut known: BTreeMap<&str, u32> = BTreeMap::new();
         let place = nodes.iter().map(|node| {
-            let Some(value) = node.spec.labels.get(label) else { return NOWHERE };
-            let next = u32::try_from(known.len()).unwrap_or(NOWHERE);
+            let Some(value) = node.spec.labels.get(label) else { return NO_DOMAIN };
+            let next = u32::try_from(known.len()).unwrap_or(NO_DOMAIN);
             *known.entry(value).or_insert(next)
         });
         let place = place.collect();
-        Self { seen: changes, place, places: known.len() }
+        Self { computed_at: changes, domain: place, domains: known.len() }
     }
 
-    fn place_of(&self, node: usize) -> Option<usize> {
-        self.place.get(node).filter(|place| **place != NOWHERE).map(|place| *place as usize)
+    fn domain_of(&self, node: usize) -> Option<usize> {
+        self.domain.get(node).filter(|place| **place != NO_DOMAIN).map(|place| *place as usize)
     }
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Topologies(BTreeMap<String, Arc<Topology>>);
 
 impl Topologies {
     fn by(&mut self, label: &str, nodes: &[Node], changes: u64) -> Arc<Topology> {
-        if let Some(known) = self.0.get(label).filter(|known| known.seen == changes) {
+        if let Some(known) = self.0.get(label).filter(|known| known.computed_at == changes) {
             return Arc::clone(known);
         }
         if self.0.len() >= TOPOLOGIES_MAX {
@@ -59,16 +59,16 @@ impl Topologies {
 
 /// The topology domains that contain a matching pod.
 #[derive(Debug)]
-struct Places {
+struct OccupiedDomains {
     topology: Arc<Topology>,
     taken: Vec<bool>,
 }
 
-impl Places {
+impl OccupiedDomains {
     fn new(topology: Arc<Topology>, count: &Count) -> Self {
-        let mut taken = vec![false; topology.places];
+        let mut taken = vec![false; topology.domains];
         for (node, _) in count.on_node.iter().enumerate().filter(|(_, count)| **count > 0) {
-            if let Some(place) = topology.place_of(node) {
+            if let Some(place) = topology.domain_of(node) {
                 taken[place] = true;
             }
         }
@@ -76,15 +76,15 @@ impl Places {
     }
 
     fn has(&self, node: usize) -> bool {
-        self.topology.place_of(node).is_some_and(|place| self.taken[place])
+        self.topology.domain_of(node).is_some_and(|place| self.taken[place])
     }
 }
 
 /// The current distribution of the pods of one spread constraint.
 #[derive(Debug)]
-struct Evenness {
+struct SpreadState {
     topology: Arc<Topology>,
-    on_place: Vec<u32>,
+    per_domain: Vec<u32>,
     /// A domain with more pods than this cannot take the new pod.
     most: u32,
     /// Number of pods in the fullest domain.
@@ -94,14 +94,14 @@ struct Evenness {
 /// The inter-pod rules that apply to one pod.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
-    near: Vec<Places>,
+    affinity: Vec<OccupiedDomains>,
     /// True if the pod is the first to match its own affinity terms, so that any domain will do.
     is_first: bool,
-    apart: Vec<Places>,
-    unwelcome: Vec<Places>,
-    spread: Vec<Evenness>,
-    liked_spread: Vec<Evenness>,
-    liked: Vec<(f32, Places)>,
+    anti_affinity: Vec<OccupiedDomains>,
+    existing_anti_affinity: Vec<OccupiedDomains>,
+    spread: Vec<SpreadState>,
+    preferred_spread: Vec<SpreadState>,
+    preferred: Vec<(f32, OccupiedDomains)>,
     /// True if another pod, on any node, uses a `ReadWriteOncePod` volume of this pod.
     pub(super) claim_in_use: bool,
 }
@@ -110,7 +110,7 @@ pub(super) struct Rules {
 pub(super) struct Sources<'a, I> {
     pub(super) nodes: &'a [Node],
     pub(super) changes: u64,
-    pub(super) fitness: &'a Fitness,
+    pub(super) template_matches: &'a TemplateMatches,
     pub(super) namespaces: &'a Namespaces,
     /// All pods that have a node.
     pub(super) pods: I,
@@ -126,33 +126,40 @@ impl Rules {
     where
         I: Iterator<Item = (&'a PodSpec, usize)> + Clone,
     {
-        let Sources { nodes, changes, fitness, namespaces, pods } = sources;
+        let Sources { nodes, changes, template_matches: fitness, namespaces, pods } = sources;
         let mut by = |label: &str| topologies.by(label, nodes, *changes);
         let is_taken = |claim| {
             pods.clone().any(|(other, _)| other.namespace == pod.namespace && other.claims.contains(claim))
         };
-        let mut rules = Self { claim_in_use: pod.sole_claims.iter().any(is_taken), ..Self::default() };
-        for (term, count) in &counts.guarded {
+        let mut rules = Self { claim_in_use: pod.exclusive_claims.iter().any(is_taken), ..Self::default() };
+        for (term, count) in &counts.by_anti_affinity {
             if term.pods.selects(pod, namespaces) {
-                rules.unwelcome.push(Places::new(by(&term.topology), count));
+                rules.existing_anti_affinity.push(OccupiedDomains::new(by(&term.topology), count));
             }
         }
-        let one = |term: &AffinityTerm| Kind { each: vec![term.pods.clone()], leaving: true };
-        for term in &pod.apart {
+        let one = |term: &AffinityTerm| PodFilter {
+            selectors: vec![term.pods.clone()],
+            includes_terminating: true,
+        };
+        for term in &pod.anti_affinity {
             let count = counts.of(&one(term), pods.clone(), namespaces);
-            rules.apart.push(Places::new(by(&term.topology), count));
+            rules.anti_affinity.push(OccupiedDomains::new(by(&term.topology), count));
         }
-        for (weight, term) in &pod.liked {
+        for (weight, term) in &pod.preferred {
             let count = counts.of(&one(term), pods.clone(), namespaces);
             #[allow(clippy::cast_precision_loss)]
-            rules.liked.push((*weight as f32 / 100.0, Places::new(by(&term.topology), count)));
+            rules.preferred.push((*weight as f32 / 100.0, OccupiedDomains::new(by(&term.topology), count)));
         }
-        if !pod.near.is_empty() {
+        if !pod.affinity.is_empty() {
             // A pod counts only if it matches all the terms.
-            let kind = Kind { each: pod.near.iter().map(|term| term.pods.clone()).collect(), leaving: true };
+            let kind = PodFilter {
+                selectors: pod.affinity.iter().map(|term| term.pods.clone()).collect(),
+                includes_terminating: true,
+            };
             let count = counts.of(&kind, pods.clone(), namespaces);
-            rules.near = pod.near.iter().map(|term| Places::new(by(&term.topology), count)).collect();
-            let is_anywhere = rules.near.iter().any(|places| places.taken.contains(&true));
+            rules.affinity =
+                pod.affinity.iter().map(|term| OccupiedDomains::new(by(&term.topology), count)).collect();
+            let is_anywhere = rules.affinity.iter().any(|places| places.taken.contains(&true));
             rules.is_first = !is_anywhere && kind.selects(pod, namespaces);
         }
         for is_required in [true, false] {
@@ -160,21 +167,22 @@ impl Rules {
                 pod.spread.iter().filter(|spread| spread.is_required == is_required).collect();
             let topologies: Vec<Arc<Topology>> = spread.iter().map(|spread| by(&spread.topology)).collect();
             for (spread, topology) in spread.iter().zip(&topologies) {
-                let kind = Kind { each: vec![own(pod, spread)], leaving: false };
+                let kind =
+                    PodFilter { selectors: vec![spread_selector(pod, spread)], includes_terminating: false };
                 let is_one = kind.selects(pod, namespaces);
                 let count = counts.of(&kind, pods.clone(), namespaces);
                 let counts_there = |node: usize| {
-                    let view = &fitness.views[node];
+                    let view = &fitness.matches[node];
                     nodes[node].is_known
-                        && (!spread.minds_affinity || view.is_selected)
-                        && (!spread.minds_taints || view.is_tolerated)
-                        && topologies.iter().all(|topology| topology.place_of(node).is_some())
+                        && (!spread.honors_affinity || view.is_selected)
+                        && (!spread.honors_taints || view.is_tolerated)
+                        && topologies.iter().all(|topology| topology.domain_of(node).is_some())
                 };
-                let evenness = Evenness::new(spread, Arc::clone(topology), count, is_one, counts_there);
+                let evenness = SpreadState::new(spread, Arc::clone(topology), count, is_one, counts_there);
                 if is_required {
                     rules.spread.push(evenness);
                 } else {
-                    rules.liked_spread.push(evenness);
+                    rules.preferred_spread.push(evenness);
                 }
             }
         }
@@ -182,24 +190,24 @@ impl Rules {
     }
 
     /// Returns the first rule that keeps the pod off a node.
-    pub(super) fn obstacle(&self, node: usize) -> Option<Reason> {
+    pub(super) fn filter_reason(&self, node: usize) -> Option<Reason> {
         if self.claim_in_use {
             return Some(Reason::ClaimInUse);
         }
         for even in &self.spread {
-            match even.topology.place_of(node) {
+            match even.topology.domain_of(node) {
                 None => return Some(Reason::SpreadLabel),
-                Some(place) if even.on_place[place] > even.most => return Some(Reason::Spread),
+                Some(place) if even.per_domain[place] > even.most => return Some(Reason::Spread),
                 Some(_) => {}
             }
         }
-        let has_labels = self.near.iter().all(|places| places.topology.place_of(node).is_some());
-        if !has_labels || (!self.is_first && !self.near.iter().all(|places| places.has(node))) {
-            Some(Reason::Near)
-        } else if self.apart.iter().any(|places| places.has(node)) {
-            Some(Reason::Apart)
-        } else if self.unwelcome.iter().any(|places| places.has(node)) {
-            Some(Reason::Unwelcome)
+        let has_labels = self.affinity.iter().all(|places| places.topology.domain_of(node).is_some());
+        if !has_labels || (!self.is_first && !self.affinity.iter().all(|places| places.has(node))) {
+            Some(Reason::PodAffinity)
+        } else if self.anti_affinity.iter().any(|places| places.has(node)) {
+            Some(Reason::PodAntiAffinity)
+        } else if self.existing_anti_affinity.iter().any(|places| places.has(node)) {
+            Some(Reason::ExistingAntiAffinity)
         } else {
             None
         }
@@ -207,41 +215,41 @@ impl Rules {
 
     /// Returns a node's scores, 0 to 1, for preferred spread and for preferred pod affinity.
     #[allow(clippy::cast_precision_loss)]
-    pub(super) fn liking(&self, node: usize) -> [f32; 2] {
+    pub(super) fn preference_scores(&self, node: usize) -> [f32; 2] {
         let mut likings = [0.0; 2];
-        for even in &self.liked_spread {
-            let count = even.topology.place_of(node).map_or(even.fullest, |place| even.on_place[place]);
+        for even in &self.preferred_spread {
+            let count = even.topology.domain_of(node).map_or(even.fullest, |place| even.per_domain[place]);
             likings[0] += 1.0 - count as f32 / (even.fullest + 1) as f32;
         }
-        likings[0] /= self.liked_spread.len().max(1) as f32;
-        for (weight, places) in &self.liked {
+        likings[0] /= self.preferred_spread.len().max(1) as f32;
+        for (weight, places) in &self.preferred {
             likings[1] += if places.has(node) { *weight } else { 0.0 };
         }
-        likings[1] /= self.liked.len().max(1) as f32;
+        likings[1] /= self.preferred.len().max(1) as f32;
         likings
     }
 
     /// Returns `true` if no rule depends on other pods.
     pub(super) fn is_empty(&self) -> bool {
         !self.claim_in_use
-            && self.near.is_empty()
-            && self.apart.is_empty()
-            && self.unwelcome.is_empty()
+            && self.affinity.is_empty()
+            && self.anti_affinity.is_empty()
+            && self.existing_anti_affinity.is_empty()
             && self.spread.is_empty()
-            && self.liked_spread.is_empty()
-            && self.liked.is_empty()
+            && self.preferred_spread.is_empty()
+            && self.preferred.is_empty()
     }
 }
 
-fn own(pod: &PodSpec, spread: &Spread) -> PodSelector {
+fn spread_selector(pod: &PodSpec, spread: &Spread) -> PodSelector {
     PodSelector {
         namespaces: vec![pod.namespace.clone()],
-        namespaces_like: None,
+        namespace_selector: None,
         labels: spread.pods.clone(),
     }
 }
 
-impl Evenness {
+impl SpreadState {
     fn new(
         spread: &Spread,
         topology: Arc<Topology>,
@@ -249,10 +257,10 @@ impl Evenness {
         is_one: bool,
         counts_there: impl Fn(usize) -> bool,
     ) -> Self {
-        let mut on_place = vec![0; topology.places];
-        let mut exists = vec![false; topology.places];
-        for node in 0..topology.place.len() {
-            if let Some(place) = topology.place_of(node).filter(|_| counts_there(node)) {
+        let mut on_place = vec![0; topology.domains];
+        let mut exists = vec![false; topology.domains];
+        for node in 0..topology.domain.len() {
+            if let Some(place) = topology.domain_of(node).filter(|_| counts_there(node)) {
                 exists[place] = true;
                 on_place[place] += count.on(node);
             }
@@ -261,9 +269,9 @@ impl Evenness {
         let fewest =
             on_place.iter().zip(&exists).filter(|(_, exists)| **exists).map(|(count, _)| *count).min();
         // With no eligible domain there is no skew.
-        let fewest = if places < spread.places_min as usize { 0 } else { fewest.unwrap_or(u32::MAX) };
+        let fewest = if places < spread.domains_min as usize { 0 } else { fewest.unwrap_or(u32::MAX) };
         let most = fewest.saturating_add(spread.skew).saturating_sub(u32::from(is_one));
         let fullest = on_place.iter().copied().max().unwrap_or(0);
-        Self { topology, on_place, most, fullest }
+        Self { topology, per_domain: on_place, most, fullest }
     }
 }

@@ -20,7 +20,7 @@ const DISSENTS_MAX: usize = 16;
 pub struct Shadow {
     ours: Scheduler,
     /// Compared pods by uid; `true` if the other scheduler found no node for the pod.
-    judged: BTreeMap<String, bool>,
+    compared: BTreeMap<String, bool>,
     dissents: VecDeque<Dissent>,
     report: ShadowReport,
 }
@@ -29,7 +29,7 @@ impl Default for Shadow {
     fn default() -> Self {
         let ours = Scheduler { packs: true, ..Scheduler::default() };
         let (judged, dissents) = (BTreeMap::new(), VecDeque::new());
-        Self { ours, judged, dissents, report: ShadowReport::default() }
+        Self { ours, compared: judged, dissents, report: ShadowReport::default() }
     }
 }
 
@@ -45,8 +45,8 @@ impl Shadow {
     }
 
     /// Records that the other scheduler found no node for a pod, for the given reasons.
-    pub fn refused(&mut self, truth: &mut Scheduler, pod: &PodSpec, reasons: &str) {
-        if self.judged.insert(pod.uid.clone(), true) == Some(true) {
+    pub fn on_unschedulable(&mut self, truth: &mut Scheduler, pod: &PodSpec, reasons: &str) {
+        if self.compared.insert(pod.uid.clone(), true) == Some(true) {
             return;
         }
         match truth.choose(pod) {
@@ -67,7 +67,7 @@ impl Shadow {
 
     /// Records that a pod is on a node. Must be called before the pod is added to `truth`. `is_new` is true
     /// if it was just bound.
-    pub fn placed(&mut self, truth: &mut Scheduler, pod: &Arc<PodSpec>, node: &str, is_new: bool) {
+    pub fn on_placed(&mut self, truth: &mut Scheduler, pod: &Arc<PodSpec>, node: &str, is_new: bool) {
         if self.ours.has(&pod.uid) {
             return;
         }
@@ -76,8 +76,8 @@ impl Shadow {
             self.ours.set_pod(Arc::clone(pod), node);
             return;
         }
-        self.judged.insert(pod.uid.clone(), false);
-        let lacks = truth.lacks(pod, node);
+        self.compared.insert(pod.uid.clone(), false);
+        let lacks = truth.check_node(pod, node);
         let choice = truth.choose(pod).map(|choice| choice.node);
         if !lacks.is_empty() {
             let lacks: Vec<String> = lacks.iter().map(ToString::to_string).collect();
@@ -94,8 +94,8 @@ impl Shadow {
     }
 
     /// Removes a pod that has ended.
-    pub fn gone(&mut self, uid: &str) {
-        self.judged.remove(uid);
+    pub fn remove_pod(&mut self, uid: &str) {
+        self.compared.remove(uid);
         self.ours.remove_pod(uid);
     }
 

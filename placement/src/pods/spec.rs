@@ -114,7 +114,7 @@ pub struct Demand {
     /// Required node affinity: one of the terms must match. `None` requires nothing.
     pub any_of: Option<Vec<NodeTerm>>,
     /// Preferred node affinity: terms with their weights.
-    pub liked: Vec<(u32, NodeTerm)>,
+    pub preferred: Vec<(u32, NodeTerm)>,
     /// The pod's tolerations.
     pub tolerations: Vec<Toleration>,
     /// For each of the pod's volumes, the nodes that can access it.
@@ -127,7 +127,7 @@ pub struct PodSelector {
     /// Namespaces selected by name.
     pub namespaces: Vec<String>,
     /// Further namespaces, selected by label.
-    pub namespaces_like: Option<Selector>,
+    pub namespace_selector: Option<Selector>,
     /// Selector on the pods' labels.
     pub labels: Selector,
 }
@@ -151,13 +151,13 @@ pub struct Spread {
     /// `maxSkew`: the number of pods that a domain may have above the emptiest one.
     pub skew: u32,
     /// `minDomains`: with fewer domains than this, the minimum count is taken as zero.
-    pub places_min: u32,
+    pub domains_min: u32,
     /// True if the pod stays pending rather than violate the constraint.
     pub is_required: bool,
     /// True if only nodes that match the pod's node affinity are counted.
-    pub minds_affinity: bool,
+    pub honors_affinity: bool,
     /// True if only nodes whose taints the pod tolerates are counted.
-    pub minds_taints: bool,
+    pub honors_taints: bool,
 }
 
 /// A host port that a pod uses. The address `0.0.0.0` means all addresses.
@@ -196,15 +196,15 @@ pub struct PodSpec {
     /// True if the pod may preempt others.
     pub preempts: bool,
     /// True if the pod may be preempted.
-    pub yields: bool,
+    pub is_preemptible: bool,
     /// True if the pod can run only on one node, like a `DaemonSet` pod.
     pub is_pinned: bool,
     /// True if the pod is terminating.
-    pub leaves: bool,
+    pub is_terminating: bool,
     /// Start time, in seconds since 1970.
-    pub since: i64,
+    pub started_at: i64,
     /// Resource requests, including one unit of `pods` in [`COMMON`].
-    pub wants: Amounts,
+    pub requests: Amounts,
     /// Requirements of the node itself.
     pub demand: Arc<Demand>,
     /// Host ports used.
@@ -212,13 +212,13 @@ pub struct PodSpec {
     /// Persistent volume claims used.
     pub claims: Vec<String>,
     /// The claims that only one pod may use at a time (`ReadWriteOncePod`).
-    pub sole_claims: Vec<String>,
+    pub exclusive_claims: Vec<String>,
     /// Required pod affinity.
-    pub near: Vec<AffinityTerm>,
+    pub affinity: Vec<AffinityTerm>,
     /// Required pod anti-affinity.
-    pub apart: Vec<AffinityTerm>,
+    pub anti_affinity: Vec<AffinityTerm>,
     /// Preferred pod affinity, with weights; a negative weight means anti-affinity.
-    pub liked: Vec<(i32, AffinityTerm)>,
+    pub preferred: Vec<(i32, AffinityTerm)>,
     /// Topology spread constraints.
     pub spread: Vec<Spread>,
 }

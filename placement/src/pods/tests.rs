@@ -1,3 +1,5 @@
+//! Tests of the choice of nodes for foreign pods.
+
 use std::sync::Arc;
 
 use codeco_protocol::api::Selector;
@@ -34,18 +36,18 @@ fn pod(name: &str, millicores: u64) -> PodSpec {
         labels: labels(&[("app", name.split('-').next().unwrap())]),
         priority: 0,
         preempts: true,
-        yields: true,
+        is_preemptible: true,
         is_pinned: false,
-        leaves: false,
-        since: 0,
-        wants: Amounts { common: [millicores, 0, 0, 1], ..Amounts::default() },
+        is_terminating: false,
+        started_at: 0,
+        requests: Amounts { common: [millicores, 0, 0, 1], ..Amounts::default() },
         demand: Arc::default(),
         ports: Vec::new(),
         claims: Vec::new(),
-        sole_claims: Vec::new(),
-        near: Vec::new(),
-        apart: Vec::new(),
-        liked: Vec::new(),
+        exclusive_claims: Vec::new(),
+        affinity: Vec::new(),
+        anti_affinity: Vec::new(),
+        preferred: Vec::new(),
         spread: Vec::new(),
     }
 }
@@ -56,14 +58,14 @@ fn selector(text: &str) -> Selector {
 
 fn term(pods: &str, topology: &str) -> AffinityTerm {
     let pods =
-        PodSelector { namespaces: vec!["default".into()], namespaces_like: None, labels: selector(pods) };
+        PodSelector { namespaces: vec!["default".into()], namespace_selector: None, labels: selector(pods) };
     AffinityTerm { pods, topology: topology.to_owned() }
 }
 
 /// Chooses a node and adds the pod to it.
 fn place(scheduler: &mut Scheduler, pod: PodSpec) -> Result<String, String> {
     let choice = scheduler.choose(&pod).map_err(|unfit| unfit.to_string())?;
-    assert_eq!(scheduler.lacks(&pod, &choice.node), [], "{pod:?}");
+    assert_eq!(scheduler.check_node(&pod, &choice.node), [], "{pod:?}");
     scheduler.set_pod(Arc::new(pod), &choice.node);
     Ok(choice.node)
 }
@@ -87,7 +89,7 @@ fn each_node_names_all_its_shortages_or_the_first_other_obstacle() {
     tainted.taints = vec![Taint { key: "gpu".into(), value: String::new(), effect }];
     scheduler.set_node(tainted);
     let mut big = pod("big", 5_000);
-    big.wants.others.insert("example.com/gpu".into(), 1);
+    big.requests.others.insert("example.com/gpu".into(), 1);
     assert_eq!(
         place(&mut scheduler, big.clone()).unwrap_err(),
         "0/3 nodes are available: 1 node(s) had untolerated taint(s), 2 Insufficient cpu, 2 Insufficient \
@@ -142,7 +144,7 @@ fn ports_of_a_node_are_given_out_once_per_address() {
 #[test]
 fn pods_that_must_be_near_each_other_follow_the_first() {
     let mut scheduler = fleet(&[("a", 2), ("b", 2)]);
-    let near = |name: &str| PodSpec { near: vec![term("app=web", "zone")], ..pod(name, 1) };
+    let near = |name: &str| PodSpec { affinity: vec![term("app=web", "zone")], ..pod(name, 1) };
     let refused = place(&mut scheduler, near("db")).unwrap_err();
     assert_eq!(refused, "0/4 nodes are available: 4 node(s) didn't match pod affinity rules.");
     let first = place(&mut scheduler, near("web-0")).unwrap();
@@ -154,7 +156,7 @@ fn pods_that_must_be_near_each_other_follow_the_first() {
 #[test]
 fn pods_that_must_be_apart_keep_others_away_too() {
     let mut scheduler = fleet(&[("a", 2), ("b", 1)]);
-    let apart = |name: &str| PodSpec { apart: vec![term("app in (web,db)", "zone")], ..pod(name, 1) };
+    let apart = |name: &str| PodSpec { anti_affinity: vec![term("app in (web,db)", "zone")], ..pod(name, 1) };
     let first = place(&mut scheduler, apart("web-0")).unwrap();
     let second = place(&mut scheduler, apart("web-1")).unwrap();
     assert_ne!(first[..1], second[..1]);
@@ -176,8 +178,8 @@ fn namespaces_are_selected_by_their_labels_as_they_are_now() {
     scheduler.set_pod(Arc::new(PodSpec { namespace: "other".into(), ..pod("web", 1) }), "a-0");
     let mut apart = term("app=web", "zone");
     apart.pods.namespaces = Vec::new();
-    apart.pods.namespaces_like = Some(selector("team=blue"));
-    let shy = PodSpec { apart: vec![apart], ..pod("db", 1) };
+    apart.pods.namespace_selector = Some(selector("team=blue"));
+    let shy = PodSpec { anti_affinity: vec![apart], ..pod("db", 1) };
     assert!(scheduler.choose(&shy).is_ok());
     scheduler.set_namespace("other", labels(&[("team", "blue")]));
     assert!(scheduler.choose(&shy).is_err());
@@ -191,10 +193,10 @@ fn pods_are_spread_no_less_evenly_than_wanted() {
         topology: "zone".into(),
         pods: selector("app=web"),
         skew: 1,
-        places_min: 0,
+        domains_min: 0,
         is_required: true,
-        minds_affinity: true,
-        minds_taints: false,
+        honors_affinity: true,
+        honors_taints: false,
     };
     let web = |name: &str| PodSpec { spread: vec![spread.clone()], ..pod(name, 500) };
     let nodes: Vec<String> =
@@ -209,7 +211,7 @@ fn pods_are_spread_no_less_evenly_than_wanted() {
         "0/5 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match pod topology spread constraints \
          (missing required label), 3 node(s) didn't match pod topology spread constraints."
     );
-    let wide = Spread { places_min: 3, ..spread.clone() };
+    let wide = Spread { domains_min: 3, ..spread.clone() };
     let refused = scheduler.choose(&PodSpec { spread: vec![wide], ..pod("web-18", 0) }).unwrap_err();
     assert_eq!(refused.reasons[&Reason::Spread], 4);
 }
@@ -218,7 +220,8 @@ fn pods_are_spread_no_less_evenly_than_wanted() {
 fn volume_for_one_pod_is_given_to_one() {
     let mut scheduler = fleet(&[("a", 2)]);
     let claims = vec!["data".to_owned()];
-    let with = |name: &str| PodSpec { claims: claims.clone(), sole_claims: claims.clone(), ..pod(name, 1) };
+    let with =
+        |name: &str| PodSpec { claims: claims.clone(), exclusive_claims: claims.clone(), ..pod(name, 1) };
     place(&mut scheduler, with("x")).unwrap();
     assert!(place(&mut scheduler, with("y")).unwrap_err().contains("ReadWriteOncePod"));
 }
@@ -274,13 +277,13 @@ fn queue_has_the_important_first_and_lets_the_refused_rest() {
     assert_eq!(next(&mut queue, 1_000_000).as_deref(), Some("b"), "it is looked at again in any case");
     queue.remove("b");
     assert_eq!(next(&mut queue, 299_000_000), None, "nothing has changed for c");
-    queue.stir();
+    queue.on_cluster_change();
     assert_eq!(next(&mut queue, 299_000_000).as_deref(), Some("c"));
     queue.refuse("c", at(300_000_000));
-    queue.stir();
-    assert_eq!(queue.wakes(), Some(at(302_000_000)), "each time it rests twice as long");
+    queue.on_cluster_change();
+    assert_eq!(queue.next_retry(), Some(at(302_000_000)), "each time it rests twice as long");
     queue.remove("c");
-    assert_eq!((queue.wakes(), queue.len()), (None, 0));
+    assert_eq!((queue.next_retry(), queue.len()), (None, 0));
 }
 
 #[test]
@@ -293,7 +296,7 @@ fn shadow_tells_what_another_scheduler_does_otherwise_and_what_that_costs() {
     }
     let mut place = |pod: PodSpec, node: &str| {
         let pod = Arc::new(pod);
-        shadow.placed(&mut truth, &pod, node, true);
+        shadow.on_placed(&mut truth, &pod, node, true);
         truth.set_pod(pod, node);
     };
     for at in 0..4 {
@@ -301,8 +304,8 @@ fn shadow_tells_what_another_scheduler_does_otherwise_and_what_that_costs() {
     }
     place(PodSpec { is_pinned: true, ..pod("daemon", 0) }, "a-3");
     place(pod("big", 3_500), "a-0");
-    shadow.refused(&mut truth, &pod("y", 3_000), "no room");
-    shadow.refused(
+    shadow.on_unschedulable(&mut truth, &pod("y", 3_000), "no room");
+    shadow.on_unschedulable(
         &mut truth,
         &pod("z", 4_001),
         "0/4 nodes are available: 4 Insufficient cpu. preemption: …",

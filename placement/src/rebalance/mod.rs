@@ -4,10 +4,10 @@
 //! [`plan`] translates a [`Survey`] into the solver's problem, searches, verifies the result, and orders the
 //! moves so that they can be carried out. It has no clock: the caller reports the progress of time.
 
-mod initiative;
 mod terms;
 #[cfg(test)]
 mod tests;
+mod trigger;
 
 use std::sync::Arc;
 
@@ -15,40 +15,40 @@ use codeco_protocol::ids::{AppName, Namespace, NodeId, NodeName, ReplicaId};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{Micros, MilliWatts};
-use codeco_solver::{self as solver, Costs, Refused, Search, check};
+use codeco_solver::{self as solver, Costs, InvalidProblem, Search, check};
 
 use super::advice::Peak;
-use super::score::Weighing;
+use super::score::ScoreWeights;
 
-pub use initiative::{Cause, Initiative, Looked};
 pub use terms::Term;
+pub use trigger::{Cause, RebalanceOutcome, RebalanceTrigger};
 
 /// Minimum number of search slices, of a few milliseconds each. On a busy node the time could otherwise run
 /// out before the annealing cools, leaving a practically random result.
-const STRETCHES_LEAST: f64 = 16.0;
+const SLICES_MIN: f64 = 16.0;
 
 /// A snapshot of a cluster's nodes and replicas: the input of rebalancing.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Survey {
     /// The responsive nodes.
-    pub places: Vec<Place>,
+    pub nodes: Vec<SurveyNode>,
     /// Services.
-    pub groups: Vec<Group>,
+    pub services: Vec<SurveyService>,
     /// Replicas that have a reservation on a node.
-    pub running: Vec<Running>,
+    pub running: Vec<SurveyReplica>,
     /// Replicas that fit nowhere, unless others move.
-    pub waiting: Vec<Waiting>,
+    pub waiting: Vec<UnplacedReplica>,
     /// Channels between services.
-    pub lines: Vec<Line>,
+    pub channels: Vec<SurveyChannel>,
     /// Matrix of one-way delays between nodes, row by row; `None` is unknown.
     pub delays: Vec<Option<Micros>>,
     /// Time since a node was last lost; `None` unless all desired replicas are running.
-    pub calm: Option<Micros>,
+    pub stable_for: Option<Micros>,
 }
 
 /// A node in a survey.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Place {
+pub struct SurveyNode {
     /// The node's id.
     pub id: NodeId,
     /// The node's name.
@@ -66,16 +66,16 @@ pub struct Place {
     /// True if the node is being drained, so its replicas must leave.
     pub drained: bool,
     /// Forecast peak load, if forecasts are in use.
-    pub ahead: Option<Peak>,
+    pub forecast: Option<Peak>,
 }
 
 /// A service in a survey: the constraints shared by its replicas.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Group {
+pub struct SurveyService {
     /// The service's application.
     pub app: (Namespace, AppName),
     /// Weights of the cost terms.
-    pub weighing: Weighing,
+    pub weighing: ScoreWeights,
     /// For each node, true if the service may run there.
     pub nodes: Vec<bool>,
     /// Maximum number of replicas on one node.
@@ -86,14 +86,14 @@ pub struct Group {
 
 /// A placed replica in a survey.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Running {
+pub struct SurveyReplica {
     /// The replica.
     pub replica: ReplicaId,
     /// The token of its copy.
     pub token: Token,
-    /// Index of its service in [`Survey::groups`].
-    pub group: usize,
-    /// Index of its node in [`Survey::places`].
+    /// Index of its service in [`Survey::services`].
+    pub service: usize,
+    /// Index of its node in [`Survey::nodes`].
     pub at: usize,
     /// Requested resources.
     pub resources: Resources,
@@ -103,18 +103,18 @@ pub struct Running {
 
 /// A replica that fits nowhere.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Waiting {
+pub struct UnplacedReplica {
     /// The replica.
     pub replica: ReplicaId,
-    /// Index of its service in [`Survey::groups`].
-    pub group: usize,
+    /// Index of its service in [`Survey::services`].
+    pub service: usize,
     /// Requested resources.
     pub resources: Resources,
 }
 
 /// A channel between the replicas of two services.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Line {
+pub struct SurveyChannel {
     /// Index of one service.
     pub one: usize,
     /// Index of the other service.
@@ -171,13 +171,13 @@ pub fn plan(
     most: usize,
     seed: u64,
     mut progress: impl FnMut() -> f64,
-) -> Result<Plan, Refused> {
-    if survey.places.iter().all(|place| place.ahead.is_none()) {
+) -> Result<Plan, InvalidProblem> {
+    if survey.nodes.iter().all(|place| place.forecast.is_none()) {
         return search(survey, most, seed, progress);
     }
     let foreseen = search(survey, most, seed, || progress() * 2.0)?;
-    let places = survey.places.iter().map(|place| Place { ahead: None, ..place.clone() });
-    let unforeseen = Survey { places: places.collect(), ..survey.clone() };
+    let places = survey.nodes.iter().map(|place| SurveyNode { forecast: None, ..place.clone() });
+    let unforeseen = Survey { nodes: places.collect(), ..survey.clone() };
     if is_harmless(&unforeseen, &foreseen.steps)? {
         return Ok(foreseen);
     }
@@ -185,18 +185,18 @@ pub fn plan(
 }
 
 /// Returns `true` if the moves do not increase the total cost, ignoring the cost of moving.
-fn is_harmless(survey: &Survey, steps: &[Step]) -> Result<bool, Refused> {
+fn is_harmless(survey: &Survey, steps: &[Step]) -> Result<bool, InvalidProblem> {
     let model = terms::Model::new(survey, 0.0);
     let mut after = model.before.clone();
     for step in steps {
         let replica = survey.running.iter().position(|running| running.replica == step.replica);
-        let place = survey.places.iter().position(|place| place.id == step.to.0);
+        let place = survey.nodes.iter().position(|place| place.id == step.to.0);
         if let Some((replica, place)) = replica.zip(place) {
             after[replica] = u32::try_from(place).unwrap_or(u32::MAX);
         }
     }
-    let before = judged(&model.problem, &model.before, &model.before)?;
-    Ok(judged(&model.problem, &model.before, &after)?.total() <= before.total())
+    let before = checked_costs(&model.problem, &model.before, &model.before)?;
+    Ok(checked_costs(&model.problem, &model.before, &after)?.total() <= before.total())
 }
 
 fn search(
@@ -204,25 +204,25 @@ fn search(
     most: usize,
     seed: u64,
     mut progress: impl FnMut() -> f64,
-) -> Result<Plan, Refused> {
+) -> Result<Plan, InvalidProblem> {
     // Replicas on a drained node are moved by the drain, not by this plan.
-    let may_move = |running: &Running| running.may_move && !survey.places[running.at].drained;
-    let running = survey.running.iter().map(|of| Running { may_move: may_move(of), ..of.clone() });
+    let may_move = |running: &SurveyReplica| running.may_move && !survey.nodes[running.at].drained;
+    let running = survey.running.iter().map(|of| SurveyReplica { may_move: may_move(of), ..of.clone() });
     let model = terms::Model::new(&Survey { running: running.collect(), ..survey.clone() }, 1.0);
     let (problem, before) = (Arc::clone(&model.problem), &model.before);
     // The current placement is already good; a search that starts hot would first undo it.
     let mut search = Search::improving(&problem, before, seed)?;
     if problem.nodes.len() > 1 && problem.replicas.iter().any(|replica| !replica.pinned) {
-        search = searched(search, &mut progress);
+        search = run_search(search, &mut progress);
     }
     let moves = solver::moves(&problem, before, search.best().0, most);
     let mut after = before.clone();
-    let mut cost = judged(&problem, before, &after)?;
+    let mut cost = checked_costs(&problem, before, &after)?;
     let first = cost;
     let mut steps = Vec::with_capacity(moves.len());
     for step in moves {
         after[step.replica as usize] = step.to;
-        let next = judged(&problem, before, &after)?;
+        let next = checked_costs(&problem, before, &after)?;
         steps.push(survey.step(&step, Some(model.value(cost.total()) - model.value(next.total()))));
         cost = next;
     }
@@ -235,21 +235,21 @@ fn search(
 ///
 /// # Errors
 /// If the survey is inconsistent and cannot be searched.
-pub fn evacuate(survey: &Survey) -> Result<Vec<Step>, Refused> {
-    let all = survey.with_nowhere();
+pub fn evacuate(survey: &Survey) -> Result<Vec<Step>, InvalidProblem> {
+    let all = survey.with_placeholder_nodes();
     // A replica that must run only once has to leave too. It moves by another mechanism, but room is reserved
     // for it.
-    let may_move = |running: &Running| running.may_move || all.places[running.at].drained;
-    let running = all.running.iter().map(|of| Running { may_move: may_move(of), ..of.clone() });
+    let may_move = |running: &SurveyReplica| running.may_move || all.nodes[running.at].drained;
+    let running = all.running.iter().map(|of| SurveyReplica { may_move: may_move(of), ..of.clone() });
     let units = terms::Units::of(survey);
     let model = terms::Model::with(&Survey { running: running.collect(), ..all.clone() }, &units);
     let (problem, before) = (&model.problem, &model.before);
-    judged(problem, before, before)?;
-    let drained = (0..).zip(&all.places).filter(|(_, place)| place.drained);
+    checked_costs(problem, before, before)?;
+    let drained = (0..).zip(&all.nodes).filter(|(_, place)| place.drained);
     let moves = solver::repair(problem, before, &drained.map(|(at, _)| at).collect::<Vec<u32>>());
     let mut after = before.clone();
     moves.iter().for_each(|step| after[step.replica as usize] = step.to);
-    judged(problem, before, &after)?;
+    checked_costs(problem, before, &after)?;
     let moves =
         moves.iter().filter(|step| survey.running.get(step.replica as usize).is_some_and(|of| of.may_move));
     Ok(moves.map(|step| survey.step(step, None)).collect())
@@ -258,41 +258,42 @@ pub fn evacuate(survey: &Survey) -> Result<Vec<Step>, Refused> {
 impl Survey {
     /// Returns the nodes of each service's replicas.
     fn members(&self) -> Vec<Vec<usize>> {
-        let mut members = vec![Vec::new(); self.groups.len()];
-        self.running.iter().for_each(|running| members[running.group].push(running.at));
+        let mut members = vec![Vec::new(); self.services.len()];
+        self.running.iter().for_each(|running| members[running.service].push(running.at));
         members
     }
 
     /// Returns the survey with each waiting replica on a drained placeholder node of its own, which has no
     /// delay to any other node.
-    fn with_nowhere(&self) -> Self {
+    fn with_placeholder_nodes(&self) -> Self {
         let mut all = self.clone();
-        let Some(place) = self.places.first() else { return all };
+        let Some(place) = self.nodes.first() else { return all };
         // A replica that is larger than every node has to wait for a new node.
-        let could_fit =
-            |waits: &&Waiting| self.places.iter().any(|place| waits.resources.fits_in(&place.capacity));
-        for (at, waits) in (self.places.len()..).zip(self.waiting.iter().filter(could_fit)) {
-            all.places.push(Place {
+        let could_fit = |waits: &&UnplacedReplica| {
+            self.nodes.iter().any(|place| waits.resources.fits_in(&place.capacity))
+        };
+        for (at, waits) in (self.nodes.len()..).zip(self.waiting.iter().filter(could_fit)) {
+            all.nodes.push(SurveyNode {
                 capacity: waits.resources.as_replica_of(&place.capacity),
                 free: Resources::default(),
                 power: None,
                 price: None,
                 zone: None,
                 drained: true,
-                ahead: None,
+                forecast: None,
                 ..place.clone()
             });
-            all.running.push(Running {
+            all.running.push(SurveyReplica {
                 replica: waits.replica.clone(),
                 token: Token::default(),
-                group: waits.group,
+                service: waits.service,
                 at,
                 resources: waits.resources.clone(),
                 may_move: true,
             });
         }
-        let (known, places) = (self.places.len(), all.places.len());
-        all.groups.iter_mut().for_each(|group| group.nodes.resize(places, false));
+        let (known, places) = (self.nodes.len(), all.nodes.len());
+        all.services.iter_mut().for_each(|group| group.nodes.resize(places, false));
         if !self.delays.is_empty() {
             let delay = |(one, other): (usize, usize)| {
                 if one.max(other) < known { self.delays[one * known + other] } else { Some(Micros(0)) }
@@ -305,7 +306,7 @@ impl Survey {
     fn step(&self, step: &solver::Move, gain: Option<f64>) -> Step {
         let running = &self.running[step.replica as usize];
         let place = |at: u32| {
-            let place = &self.places[at as usize];
+            let place = &self.nodes[at as usize];
             (place.id, place.name.clone())
         };
         let (from, to) = (place(step.from), place(step.to));
@@ -318,18 +319,22 @@ impl Survey {
 ///
 /// # Errors
 /// As [`plan`].
-pub fn lowest(survey: &Survey, seed: u64, mut progress: impl FnMut() -> f64) -> Result<(f64, f64), Refused> {
+pub fn lowest(
+    survey: &Survey,
+    seed: u64,
+    mut progress: impl FnMut() -> f64,
+) -> Result<(f64, f64), InvalidProblem> {
     let model = terms::Model::new(survey, 0.0);
-    let search = searched(Search::new(&model.problem, &model.before, seed)?, &mut progress);
-    let now = judged(&model.problem, &model.before, &model.before)?;
-    let best = judged(&model.problem, &model.before, search.best().0)?;
+    let search = run_search(Search::new(&model.problem, &model.before, seed)?, &mut progress);
+    let now = checked_costs(&model.problem, &model.before, &model.before)?;
+    let best = checked_costs(&model.problem, &model.before, search.best().0)?;
     Ok((model.value(now.total()), model.value(best.total())))
 }
 
-fn searched(mut search: Search, progress: &mut dyn FnMut() -> f64) -> Search {
+fn run_search(mut search: Search, progress: &mut dyn FnMut() -> f64) -> Search {
     let mut share = 0.0;
     loop {
-        share = progress().min(share + 1.0 / STRETCHES_LEAST);
+        share = progress().min(share + 1.0 / SLICES_MIN);
         if share >= 1.0 {
             return search;
         }
@@ -339,6 +344,6 @@ fn searched(mut search: Search, progress: &mut dyn FnMut() -> f64) -> Search {
 
 /// Returns a placement's costs from the solver's independent checker. A plan is small, so this also runs in
 /// production.
-fn judged(problem: &solver::Problem, before: &[u32], after: &[u32]) -> Result<Costs, Refused> {
+fn checked_costs(problem: &solver::Problem, before: &[u32], after: &[u32]) -> Result<Costs, InvalidProblem> {
     Ok(check(problem, before, after)?)
 }

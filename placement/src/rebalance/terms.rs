@@ -1,8 +1,8 @@
 //! The terms of the rebalancing objective, and their translation into the solver's problem.
 //!
 //! Each term is a sum over the cluster in its own unit. It is normalised by its value for an arbitrary
-//! placement ([`Sums`]) and weighted by the applications' profiles. Neither depends on the current placement,
-//! so once a plan is carried out the same objective finds nothing further to improve.
+//! placement ([`ClusterTotals`]) and weighted by the applications' profiles. Neither depends on the current
+//! placement, so once a plan is carried out the same objective finds nothing further to improve.
 
 // Costs are far below 2^53.
 #![allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use codeco_solver::{Channel, Costs, Node, Problem, Replica, Resource, Service};
 
-use super::{Group, Survey};
+use super::{Survey, SurveyService};
 use crate::score::{APART_WEIGHT, DELAY_REFERENCE, PARTS, weights};
-use crate::usual::{LATE, LEVELS, Sums, limit_of};
+use crate::score_scale::{ClusterTotals, EXCESS_DELAY_WEIGHT, LOAD_LEVELS, limit_of};
 
 /// Cost of one move, as a share of the average cost per replica. A move must gain more than this, which
 /// prevents pointless moves.
-const MOVE: f64 = 0.25;
+const MOVE_COST: f64 = 0.25;
 /// Factors for converting costs to the solver's integers. The first one that causes no overflow is used.
 const SCALES: [f64; 7] = [1e12, 1e11, 1e10, 1e9, 1e8, 1e7, 1e6];
 
@@ -63,9 +63,9 @@ pub(super) struct Units {
 }
 
 impl Model {
-    /// Builds the model with a move cost of `moves` times [`MOVE`].
+    /// Builds the model with a move cost of `moves` times [`MOVE_COST`].
     pub(super) fn new(survey: &Survey, moves: f64) -> Self {
-        Self::with(survey, &Units { moves: MOVE * moves, ..Units::of(survey) })
+        Self::with(survey, &Units { moves: MOVE_COST * moves, ..Units::of(survey) })
     }
 
     /// Builds the model with the given units, which may come from another survey.
@@ -108,12 +108,12 @@ impl Units {
         let replicas = survey.running.len().max(1) as f64;
         let mut mean = [0.0; PARTS.len()];
         for running in &survey.running {
-            let group = &survey.groups[running.group];
+            let group = &survey.services[running.service];
             for (sum, weight) in mean.iter_mut().zip(weights(group.weighing.profile)) {
                 *sum += weight / replicas;
             }
         }
-        let sums = Sums::from(survey);
+        let sums = ClusterTotals::from(survey);
         let per = |usual: f64| 1.0 / usual.max(1.0);
         Self {
             load: per(sums.load()),
@@ -123,28 +123,28 @@ impl Units {
             // The problem counts power in microwatts.
             power: per(sums.power() * 1_000.0),
             price: per(sums.price()),
-            moves: MOVE,
+            moves: MOVE_COST,
             weights: mean,
         }
     }
 }
 
-impl From<&Survey> for Sums {
+impl From<&Survey> for ClusterTotals {
     fn from(survey: &Survey) -> Self {
         let mut sums = Self::default();
-        survey.places.iter().for_each(|place| sums.add_node(&place.capacity, place.power, place.price));
-        let mut services = vec![(0.0, 0.0); survey.groups.len()];
+        survey.nodes.iter().for_each(|place| sums.add_node(&place.capacity, place.power, place.price));
+        let mut services = vec![(0.0, 0.0); survey.services.len()];
         for running in &survey.running {
-            let (replicas, demand) = &mut services[running.group];
+            let (replicas, demand) = &mut services[running.service];
             (*replicas, *demand) = (*replicas + 1.0, *demand + running.resources.cpu.as_f64());
         }
         services.iter().for_each(|(replicas, demand)| sums.add_service(*replicas, *demand));
-        if survey.lines.is_empty() {
+        if survey.channels.is_empty() {
             return sums;
         }
         let delays = Delays::new(survey).micros;
         let mean = delays.iter().map(|delay| f64::from(*delay)).sum::<f64>() / delays.len().max(1) as f64;
-        for line in &survey.lines {
+        for line in &survey.channels {
             sums.add_channel(services[line.one].0 * services[line.other].0, line.limit, mean);
         }
         sums
@@ -155,11 +155,11 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
     let weight = |value: f64| (value * scale).round().min(f64::from(u32::MAX)) as u32;
     let load = units.weights[LOAD] * units.load;
     let mut resources = Vec::new();
-    for (_, factor) in LEVELS {
+    for (_, factor) in LOAD_LEVELS {
         resources.push(Resource { transient: false, weight: weight(load * factor) });
         resources.push(Resource { transient: false, weight: weight(load * factor * units.memory_share) });
     }
-    let names = survey.places.iter().flat_map(|place| place.capacity.extended.keys());
+    let names = survey.nodes.iter().flat_map(|place| place.capacity.extended.keys());
     let mut extended: BTreeMap<&String, u64> = names.map(|name| (name, 0)).collect();
     for (name, amount) in survey.running.iter().flat_map(|running| &running.resources.extended) {
         if let Some(all) = extended.get_mut(name) {
@@ -169,17 +169,18 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
     // A resource that no replica uses cannot run short. Resources beyond `RESOURCES_MAX` are left for the
     // node itself to check.
     let extended = extended.into_iter().take(RESOURCES_MAX - resources.len());
-    let extended: Vec<(&String, u64)> = extended.map(|(name, most)| (name, most / COUNTED + 1)).collect();
+    let extended: Vec<(&String, u64)> =
+        extended.map(|(name, most)| (name, most / EXACT_AMOUNT_MAX + 1)).collect();
     resources.extend(extended.iter().map(|_| Resource { transient: false, weight: 0 }));
     let members = survey.members();
-    let services = survey.groups.iter().zip(&members);
+    let services = survey.services.iter().zip(&members);
     let services = services.map(|(group, members)| service(survey, group, members, units, scale));
     let delays = Delays::new(survey);
-    let channels = survey.lines.iter().map(|line| {
+    let channels = survey.channels.iter().map(|line| {
         let others = &members[line.other];
         let pairs = members[line.one].iter().flat_map(|one| others.iter().map(|other| (*one, *other)));
         let farthest = pairs.map(|(one, other)| delays.between(one, other)).max().unwrap_or(0);
-        let profile = weights(survey.groups[line.one].weighing.profile)[DELAY];
+        let profile = weights(survey.services[line.one].weighing.profile)[DELAY];
         let each = profile * units.delay / limit_of(line.limit);
         Channel {
             one: line.one as u32,
@@ -188,15 +189,15 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
             // rebalancing.
             delay_max: line.limit.filter(|_| line.assured).map(|limit| fit(limit.0).max(farthest)),
             weight: weight(each),
-            late: line.limit.map(|limit| (fit(limit.0), weight(each * LATE))),
+            late: line.limit.map(|limit| (fit(limit.0), weight(each * EXCESS_DELAY_WEIGHT))),
         }
     });
     let mut zones: BTreeMap<Option<&String>, u32> = BTreeMap::new();
     let mut replicas = Vec::new();
-    let mut used = vec![vec![0_u32; resources.len()]; survey.places.len()];
+    let mut used = vec![vec![0_u32; resources.len()]; survey.nodes.len()];
     for running in &survey.running {
         let demand = row(
-            &running.resources.as_replica_of(&survey.places[running.at].capacity),
+            &running.resources.as_replica_of(&survey.nodes[running.at].capacity),
             &extended,
             u64::div_ceil,
         );
@@ -204,10 +205,10 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
             *sum = sum.saturating_add(*amount);
         }
         let pinned = !running.may_move;
-        replicas.push(Replica { service: running.group as u32, demand, move_cost: 1, pinned });
+        replicas.push(Replica { service: running.service as u32, demand, move_cost: 1, pinned });
     }
-    let nodes = survey.places.iter().zip(used).enumerate().map(|(at, (place, used))| {
-        let next = (survey.places.len() + zones.len()) as u32;
+    let nodes = survey.nodes.iter().zip(used).enumerate().map(|(at, (place, used))| {
+        let next = (survey.nodes.len() + zones.len()) as u32;
         // A node with an unknown zone gets a zone of its own.
         let zone =
             if place.zone.is_some() { *zones.entry(place.zone.as_ref()).or_insert(next) } else { at as u32 };
@@ -217,8 +218,8 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
             used.iter().zip(&free).map(|(used, free)| fit(u64::from(*used) + u64::from(*free))).collect();
         let whole = row(&place.capacity, &extended, |amount, unit| amount / unit);
         let mut safe = capacity.clone();
-        let ahead = place.ahead.map_or([0.0; 2], |peak| [peak.cpu, peak.memory]);
-        for (level, (share, _)) in LEVELS.into_iter().enumerate() {
+        let ahead = place.forecast.map_or([0.0; 2], |peak| [peak.cpu, peak.memory]);
+        for (level, (share, _)) in LOAD_LEVELS.into_iter().enumerate() {
             for kind in [level * 2, level * 2 + 1] {
                 // Foreign pods also fill the node, as does the replicas' forecast use beyond their requests.
                 let expected =
@@ -241,7 +242,7 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
         resources,
         services: services.collect(),
         channels: channels.collect(),
-        delays: if survey.lines.is_empty() { Vec::new() } else { delays.micros },
+        delays: if survey.channels.is_empty() { Vec::new() } else { delays.micros },
         power_weight: 1,
         price_weight: 1,
         replica_weight: weight(total * units.moves / replicas.len().max(1) as f64),
@@ -261,11 +262,11 @@ fn is_exact(problem: &Problem) -> bool {
 }
 
 /// Builds the solver's service. `members` are the nodes of its replicas.
-fn service(survey: &Survey, group: &Group, members: &[usize], units: &Units, scale: f64) -> Service {
+fn service(survey: &Survey, group: &SurveyService, members: &[usize], units: &Units, scale: f64) -> Service {
     // The current placement must be valid, even if the limits have changed since it was made.
-    let on_node = most_alike(members.iter());
+    let on_node = max_frequency(members.iter());
     // A node with an unknown zone gets a zone of its own.
-    let in_zone = most_alike(members.iter().map(|at| survey.places[*at].zone.as_ref().ok_or(*at)));
+    let in_zone = max_frequency(members.iter().map(|at| survey.nodes[*at].zone.as_ref().ok_or(*at)));
     let mut spread = weights(group.weighing.profile)[SPREAD];
     if group.weighing.apart {
         spread = spread.max(APART_WEIGHT);
@@ -280,7 +281,7 @@ fn service(survey: &Survey, group: &Group, members: &[usize], units: &Units, sca
 }
 
 /// Returns the number of occurrences of the most frequent item.
-fn most_alike<T: Ord>(all: impl Iterator<Item = T>) -> u32 {
+fn max_frequency<T: Ord>(all: impl Iterator<Item = T>) -> u32 {
     let mut counts = BTreeMap::new();
     all.for_each(|one| *counts.entry(one).or_insert(0) += 1);
     counts.into_values().max().unwrap_or(1)
@@ -289,7 +290,7 @@ fn most_alike<T: Ord>(all: impl Iterator<Item = T>) -> u32 {
 /// Maximum number of resources in a problem.
 const RESOURCES_MAX: usize = 20;
 /// Extended resources with amounts above this, such as disk bytes, are counted in larger units.
-const COUNTED: u64 = 1 << 30;
+const EXACT_AMOUNT_MAX: u64 = 1 << 30;
 
 /// Clamps an amount to the solver's range.
 fn fit(amount: u64) -> u32 {
@@ -303,21 +304,21 @@ fn row(
     extended: &[(&String, u64)],
     divide: impl Fn(u64, u64) -> u64,
 ) -> Vec<u32> {
-    let levels = LEVELS.iter().flat_map(|_| [fit(of.cpu.0), fit(divide(of.memory.0, 1 << 20))]);
+    let levels = LOAD_LEVELS.iter().flat_map(|_| [fit(of.cpu.0), fit(divide(of.memory.0, 1 << 20))]);
     let amount = |name: &String| of.extended.get(name).copied().unwrap_or(0);
     levels.chain(extended.iter().map(|(name, unit)| fit(divide(amount(name), *unit)))).collect()
 }
 
 /// Returns a node's idle power and its power per millicore, in microwatts. Unknown power counts as zero:
 /// `codeco explain` can show an assumed value for one node, but not within a sum over the cluster.
-fn power_of(place: &super::Place) -> (u32, u32) {
+fn power_of(place: &super::SurveyNode) -> (u32, u32) {
     let Some((idle, full)) = place.power else { return (0, 0) };
     let dynamic = full.saturating_sub(idle).0.saturating_mul(1_000) / place.capacity.cpu.0.max(1);
     let fit = |amount: u64| u32::try_from(amount).unwrap_or(u32::MAX);
     (fit(idle.0.saturating_mul(1_000)), fit(dynamic))
 }
 
-fn price_of(place: &super::Place) -> u32 {
+fn price_of(place: &super::SurveyNode) -> u32 {
     u32::try_from(place.price.unwrap_or(0)).unwrap_or(u32::MAX)
 }
 
@@ -331,7 +332,7 @@ struct Delays {
 impl Delays {
     fn new(survey: &Survey) -> Self {
         let longest = survey.delays.iter().flatten().copied().max().unwrap_or_default().max(DELAY_REFERENCE);
-        let places = survey.places.len();
+        let places = survey.nodes.len();
         let known = |one: usize, other: usize| survey.delays.get(one * places + other).copied().flatten();
         let micros = (0..places * places).map(|at| match (at / places, at % places) {
             (one, other) if one == other => 0,

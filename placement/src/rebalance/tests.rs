@@ -1,3 +1,5 @@
+//! Tests of rebalancing plans.
+
 use codeco_protocol::ids::{AppUid, MemberId, ServiceName};
 use codeco_protocol::messages::Profile;
 use codeco_protocol::token::{Attempt, Epoch, MandateId, Term};
@@ -7,7 +9,7 @@ use super::*;
 use crate::delay::Delay;
 use crate::score::tests::site;
 use crate::score::{Partner, Site, rank_nodes};
-use crate::usual::Sums;
+use crate::score_scale::ClusterTotals;
 
 const GIB: u64 = 1 << 30;
 
@@ -15,8 +17,8 @@ fn size(cores: u64) -> Resources {
     Resources::new(MilliCpu(cores * 1_000), Bytes(cores * GIB))
 }
 
-fn place(id: u64, used: u64) -> Place {
-    Place {
+fn place(id: u64, used: u64) -> SurveyNode {
+    SurveyNode {
         id: MemberId(id.into()),
         name: NodeName::new(format!("n{id}")).unwrap(),
         capacity: size(10),
@@ -25,7 +27,7 @@ fn place(id: u64, used: u64) -> Place {
         price: Some(20),
         zone: None,
         drained: false,
-        ahead: None,
+        forecast: None,
     }
 }
 
@@ -34,9 +36,9 @@ pub(super) fn survey(places: &[&[usize]]) -> Survey {
     let used =
         |at: usize| places.iter().flat_map(|of| of.iter()).filter(|place| **place == at).count() as u64;
     let mut survey =
-        Survey { places: (0..).zip(0..3).map(|(id, at)| place(id, used(at))).collect(), ..Survey::default() };
+        Survey { nodes: (0..).zip(0..3).map(|(id, at)| place(id, used(at))).collect(), ..Survey::default() };
     for (group, at) in places.iter().enumerate() {
-        survey.groups.push(Group {
+        survey.services.push(SurveyService {
             app: ("default".parse().unwrap(), "a".parse().unwrap()),
             weighing: Profile::Balanced.into(),
             nodes: vec![true; 3],
@@ -51,10 +53,10 @@ pub(super) fn survey(places: &[&[usize]]) -> Survey {
                 term: Term::default(),
                 attempt: Attempt(0),
             };
-            survey.running.push(Running {
+            survey.running.push(SurveyReplica {
                 replica: ReplicaId { app: AppUid(1), service, index },
                 token,
-                group,
+                service: group,
                 at: *at,
                 resources: size(1),
                 may_move: true,
@@ -79,8 +81,8 @@ fn after(survey: &Survey, plan: &Plan) -> Vec<usize> {
     let mut places: Vec<usize> = survey.running.iter().map(|running| running.at).collect();
     for step in &plan.steps {
         let of = survey.running.iter().position(|running| running.replica == step.replica).unwrap();
-        assert_eq!(survey.places[places[of]].id, step.from.0);
-        places[of] = survey.places.iter().position(|place| place.id == step.to.0).unwrap();
+        assert_eq!(survey.nodes[places[of]].id, step.from.0);
+        places[of] = survey.nodes.iter().position(|place| place.id == step.to.0).unwrap();
     }
     places
 }
@@ -132,8 +134,13 @@ fn what_cannot_be_missed_stays_and_what_is_well_placed_too() {
 #[test]
 fn services_that_talk_to_each_other_come_together() {
     let mut survey = self::survey(&[&[0], &[1]]);
-    survey.groups.iter_mut().for_each(|group| group.weighing = Profile::Latency.into());
-    survey.lines.push(Line { one: 0, other: 1, limit: Some(Micros::from_millis(10)), assured: false });
+    survey.services.iter_mut().for_each(|group| group.weighing = Profile::Latency.into());
+    survey.channels.push(SurveyChannel {
+        one: 0,
+        other: 1,
+        limit: Some(Micros::from_millis(10)),
+        assured: false,
+    });
     let plan = planned(&survey, 10);
     let places = after(&survey, &plan);
     assert_eq!(places[0], places[1], "{plan:?}");
@@ -142,19 +149,19 @@ fn services_that_talk_to_each_other_come_together() {
 #[test]
 fn what_runs_on_a_drained_node_gets_places_together_and_others_make_room() {
     let mut survey = survey(&[&[0], &[1], &[1], &[2]]);
-    survey.places[0].drained = true;
-    survey.groups.iter_mut().for_each(|group| group.nodes[0] = false);
+    survey.nodes[0].drained = true;
+    survey.services.iter_mut().for_each(|group| group.nodes[0] = false);
     for (running, cores) in survey.running.iter_mut().zip([6, 4, 2, 5]) {
         running.resources = size(cores);
     }
-    for (place, used) in survey.places.iter_mut().zip([6, 6, 5]) {
+    for (place, used) in survey.nodes.iter_mut().zip([6, 6, 5]) {
         place.free = size(10 - used);
     }
     let steps = evacuate(&survey).unwrap();
     let ways: Vec<_> =
         steps.iter().map(|step| (step.replica.service.to_string(), step.to.1.to_string())).collect();
     assert_eq!(ways, [("s2".into(), "n2".into()), ("s0".into(), "n1".into())]);
-    let leaves = |steps: &[Step]| steps.iter().any(|step| step.from.0 == survey.places[0].id);
+    let leaves = |steps: &[Step]| steps.iter().any(|step| step.from.0 == survey.nodes[0].id);
     assert!(!leaves(&planned(&survey, 10).steps), "whoever wants what is better leaves a drained node alone");
     // A replica that must run only once moves by another mechanism, and room is left for it.
     let mut once = survey.clone();
@@ -168,11 +175,11 @@ fn others_move_for_what_fits_nowhere_and_only_if_that_helps() {
     for (running, cores) in survey.running.iter_mut().zip([4, 3, 6]) {
         running.resources = size(cores);
     }
-    for (place, used) in survey.places.iter_mut().zip([10, 7, 6]) {
+    for (place, used) in survey.nodes.iter_mut().zip([10, 7, 6]) {
         place.free = size(10 - used);
     }
     let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s3").unwrap(), index: 0 };
-    survey.waiting.push(Waiting { replica, group: 3, resources: size(5) });
+    survey.waiting.push(UnplacedReplica { replica, service: 3, resources: size(5) });
     let ways = |survey: &Survey| -> Vec<_> {
         let way =
             |step: Step| (step.replica.service.to_string(), step.from.1.to_string(), step.to.1.to_string());
@@ -184,26 +191,36 @@ fn others_move_for_what_fits_nowhere_and_only_if_that_helps() {
     survey.waiting[0].resources = size(5);
     // The node where room could be made is too far from the replica's channel partner.
     let mut far = survey.clone();
-    far.lines.push(Line { one: 2, other: 3, limit: Some(Micros::from_millis(10)), assured: true });
+    far.channels.push(SurveyChannel {
+        one: 2,
+        other: 3,
+        limit: Some(Micros::from_millis(10)),
+        assured: true,
+    });
     assert_eq!(ways(&far), []);
     // The node would hold two copies: waiting replicas must still respect the per-node limit.
-    survey.groups[3].per_node = Some(1);
+    survey.services[3].per_node = Some(1);
     let copy = ReplicaId { index: 1, ..survey.waiting[0].replica.clone() };
-    survey.running.push(Running { replica: copy, group: 3, resources: size(1), ..survey.running[0].clone() });
-    survey.places[1].free = size(2);
+    survey.running.push(SurveyReplica {
+        replica: copy,
+        service: 3,
+        resources: size(1),
+        ..survey.running[0].clone()
+    });
+    survey.nodes[1].free = size(2);
     let other = ReplicaId { index: 2, ..survey.waiting[0].replica.clone() };
-    survey.waiting.push(Waiting { replica: other, ..survey.waiting[0].clone() });
+    survey.waiting.push(UnplacedReplica { replica: other, ..survey.waiting[0].clone() });
     assert_eq!(ways(&survey), []);
 }
 
 #[test]
 fn nobody_comes_to_a_node_that_is_closed_because_another_copy_is_there_still() {
     let mut survey = survey(&[&[0, 1, 1, 1]]);
-    survey.groups[0].nodes = vec![false, true, false];
+    survey.services[0].nodes = vec![false, true, false];
     assert_eq!(planned(&survey, 10).steps, []);
-    survey.groups[0].nodes[2] = true;
+    survey.services[0].nodes[2] = true;
     let steps = planned(&survey, 10).steps;
-    assert!(!steps.is_empty() && steps.iter().all(|step| step.to.0 == survey.places[2].id), "{steps:?}");
+    assert!(!steps.is_empty() && steps.iter().all(|step| step.to.0 == survey.nodes[2].id), "{steps:?}");
 }
 
 #[test]
@@ -211,10 +228,10 @@ fn resource_with_numbers_too_large_to_count_keeps_nobody_from_better_places() {
     let mut survey = survey(&[&[0, 0], &[2, 2]]);
     let disk = |gib: u64| ("example.com/disk".to_owned(), gib * GIB);
     survey.running[2..].iter_mut().for_each(|running| running.resources.extended.extend([disk(3)]));
-    survey.places[2].capacity.extended.extend([disk(1_000)]);
-    survey.places[2].free.extended.extend([disk(994)]);
+    survey.nodes[2].capacity.extended.extend([disk(1_000)]);
+    survey.nodes[2].free.extended.extend([disk(994)]);
     let steps = planned(&survey, 10).steps;
-    assert!(!steps.is_empty() && steps.iter().all(|step| step.from.0 == survey.places[0].id), "{steps:?}");
+    assert!(!steps.is_empty() && steps.iter().all(|step| step.from.0 == survey.nodes[0].id), "{steps:?}");
 }
 
 #[test]
@@ -231,8 +248,13 @@ fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it(
     let beside: [&[usize]; 2] = [&[0, 0, 0, 0, 0, 1, 1, 1], &[2]];
     let with_it_at = |at: usize| {
         let mut survey = survey(&[beside[0], &[beside[1], &[at]].concat()]);
-        survey.lines.push(Line { one: 0, other: 1, limit: Some(Micros::from_millis(15)), assured: false });
-        (survey.places[1].price, survey.places[2].price) = (Some(50), Some(80));
+        survey.channels.push(SurveyChannel {
+            one: 0,
+            other: 1,
+            limit: Some(Micros::from_millis(15)),
+            assured: false,
+        });
+        (survey.nodes[1].price, survey.nodes[2].price) = (Some(50), Some(80));
         survey
     };
     let named =
@@ -243,12 +265,12 @@ fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it(
             let survey = with_it_at(at);
             let partners = beside[0].iter().map(|other| Partner {
                 delay: survey.delays[at * 3 + other].map(|one_way| Delay { one_way, estimated: false }),
-                limit: survey.lines[0].limit,
+                limit: survey.channels[0].limit,
                 assured: false,
                 channel: "".into(),
                 other: "".into(),
             });
-            let place = &survey.places[at];
+            let place = &survey.nodes[at];
             Site {
                 capacity: place.capacity.clone(),
                 free: place.free.plus(&size(1)),
@@ -259,7 +281,7 @@ fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it(
             }
         })
         .collect();
-    let usual = Sums::from(&with_it_at(0)).usual();
+    let usual = ClusterTotals::from(&with_it_at(0)).score_scale();
     let ranking = rank_nodes(&sites, &size(1), &[], Profile::Balanced, &usual);
     let mut differences = 0;
     for name in ["load", "spread", "channel delay", "cost"] {
@@ -286,15 +308,20 @@ fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it(
 fn forecast_load_moves_replicas_away_but_not_to_where_they_would_be_worse_without_it() {
     let mut survey = survey(&[&[0], &[1]]);
     assert_eq!(planned(&survey, 10).steps, []);
-    survey.places[0].ahead = Some(Peak { cpu: 0.95, memory: 0.1 });
-    survey.places[1].ahead = Some(Peak { cpu: 0.2, memory: 0.1 });
+    survey.nodes[0].forecast = Some(Peak { cpu: 0.95, memory: 0.1 });
+    survey.nodes[1].forecast = Some(Peak { cpu: 0.2, memory: 0.1 });
     let steps = planned(&survey, 10).steps;
-    assert!(steps.iter().any(|step| step.from.0 == survey.places[0].id), "{steps:?}");
+    assert!(steps.iter().any(|step| step.from.0 == survey.nodes[0].id), "{steps:?}");
     // The two replicas share a channel and a node.
     survey.running[1].at = 0;
     survey.running[1].may_move = false;
-    survey.places[0].free = size(8);
-    survey.places[1].free = size(10);
-    survey.lines.push(Line { one: 0, other: 1, limit: Some(Micros::from_millis(10)), assured: false });
+    survey.nodes[0].free = size(8);
+    survey.nodes[1].free = size(10);
+    survey.channels.push(SurveyChannel {
+        one: 0,
+        other: 1,
+        limit: Some(Micros::from_millis(10)),
+        assured: false,
+    });
     assert_eq!(planned(&survey, 10).steps, [], "forecasts may be wrong");
 }

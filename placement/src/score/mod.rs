@@ -2,8 +2,8 @@
 //!
 //! Each part is normalised by a typical value, so that parts with different units can be added. For nodes
 //! ([`rank_nodes`]) that value is the contribution of an average replica of the cluster, which makes a total
-//! equal to the increase in the cluster's objective ([`usual`](super::usual)). For clusters ([`rank`]) it is
-//! the mean over the feasible candidates.
+//! equal to the increase in the cluster's objective ([`score_scale`](super::usual)). For clusters ([`rank`])
+//! it is the mean over the feasible candidates.
 //!
 //! An unknown input never counts as zero: it takes the worst value known among the candidates, and the part
 //! has a note saying so.
@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codeco_protocol::ids::NodeId;
-use codeco_protocol::messages::{Obstacle, Profile};
+use codeco_protocol::messages::{FilterReason, Profile};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Micros, MilliWatts};
 
 use super::advice::{self, Outlook};
 use super::feasibility::shortages;
-pub use super::usual::SAFETY_SHARE;
-use super::usual::{Usual, delay_in_limits};
+pub use super::score_scale::SAFETY_SHARE;
+use super::score_scale::{ScoreScale, delay_in_limits};
 use crate::delay::Delay;
 
 /// The delay limit assumed in the score for a channel that states none.
@@ -49,7 +49,7 @@ pub struct Site {
     /// Age of this information.
     pub age: Micros,
     /// A filter reason found before scoring, which rules the site out.
-    pub barred: Option<Obstacle>,
+    pub barred: Option<FilterReason>,
     /// The load forecast for the site.
     pub outlook: Outlook,
     /// The replica's expected power there, if known; a cluster reports it for the node it would choose.
@@ -89,20 +89,20 @@ pub struct Partner {
 
 /// The weights of a score's parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Weighing {
+pub struct ScoreWeights {
     /// The profile that determines the weights.
     pub profile: Profile,
     /// True if the `spread` part weighs [`APART_WEIGHT`] instead of the profile's weight.
     pub apart: bool,
 }
 
-impl From<Profile> for Weighing {
+impl From<Profile> for ScoreWeights {
     fn from(profile: Profile) -> Self {
         Self { profile, apart: false }
     }
 }
 
-impl Weighing {
+impl ScoreWeights {
     /// Weights of [`PARTS`], in that order.
     pub(super) fn weights(self) -> [f64; N] {
         let mut weights = weights(self.profile);
@@ -140,7 +140,7 @@ pub struct Candidate {
     /// The node, or the lead of the cluster.
     pub id: NodeId,
     /// The reason why the candidate was filtered out.
-    pub obstacle: Option<Obstacle>,
+    pub filter_reason: Option<FilterReason>,
     /// Parts; they add up to the total.
     pub parts: Vec<Part>,
     /// Total; lower is better.
@@ -160,14 +160,14 @@ impl Ranking {
     /// The winner.
     #[must_use]
     pub fn best(&self) -> Option<&Candidate> {
-        self.candidates.first().filter(|c| c.obstacle.is_none())
+        self.candidates.first().filter(|c| c.filter_reason.is_none())
     }
 
     /// Returns the filter reasons with their counts, for use in a message.
     #[must_use]
     pub fn reasons(&self) -> String {
         let mut counts: BTreeMap<String, u32> = BTreeMap::new();
-        for obstacle in self.candidates.iter().filter_map(|candidate| candidate.obstacle.as_ref()) {
+        for obstacle in self.candidates.iter().filter_map(|candidate| candidate.filter_reason.as_ref()) {
             *counts.entry(obstacle.to_string()).or_default() += 1;
         }
         if counts.is_empty() {
@@ -221,7 +221,7 @@ pub fn rank(
     sites: &[Site],
     wanted: &Resources,
     selector: &[(String, String)],
-    weighing: impl Into<Weighing>,
+    weighing: impl Into<ScoreWeights>,
 ) -> Ranking {
     rank_by(sites, wanted, selector, weighing.into(), None)
 }
@@ -232,8 +232,8 @@ pub fn rank_nodes(
     sites: &[Site],
     wanted: &Resources,
     selector: &[(String, String)],
-    weighing: impl Into<Weighing>,
-    usual: &Usual,
+    weighing: impl Into<ScoreWeights>,
+    usual: &ScoreScale,
 ) -> Ranking {
     rank_by(sites, wanted, selector, weighing.into(), Some(usual))
 }
@@ -242,8 +242,8 @@ fn rank_by(
     sites: &[Site],
     wanted: &Resources,
     selector: &[(String, String)],
-    weighing: Weighing,
-    usual: Option<&Usual>,
+    weighing: ScoreWeights,
+    usual: Option<&ScoreScale>,
 ) -> Ranking {
     let mut weights = weighing.weights();
     if usual.is_some() {
@@ -260,7 +260,7 @@ fn rank_by(
             name: site.name.clone(),
             id: site.id,
             parts: Vec::with_capacity(if obstacle.is_none() { N } else { 0 }),
-            obstacle,
+            filter_reason: obstacle,
             total: 0.0,
             age: site.age,
         });
@@ -271,8 +271,8 @@ fn rank_by(
     note_estimates(&mut candidates, sites);
     advice::add(&mut candidates, sites, wanted, weighing.profile);
     candidates.sort_by(|a, b| {
-        (a.obstacle.is_some(), a.total, &a.name)
-            .partial_cmp(&(b.obstacle.is_some(), b.total, &b.name))
+        (a.filter_reason.is_some(), a.total, &a.name)
+            .partial_cmp(&(b.filter_reason.is_some(), b.total, &b.name))
             .unwrap_or(std::cmp::Ordering::Equal)
     });
     Ranking { candidates }
@@ -290,26 +290,26 @@ fn note_estimates(candidates: &mut [Candidate], sites: &[Site]) {
     }
 }
 
-fn filter(site: &Site, wanted: &Resources, selector: &[(String, String)]) -> Option<Obstacle> {
+fn filter(site: &Site, wanted: &Resources, selector: &[(String, String)]) -> Option<FilterReason> {
     if let Some(obstacle) = &site.barred {
         return Some(obstacle.clone());
     }
     for (key, value) in selector {
         if site.labels.get(key) != Some(value) {
-            return Some(Obstacle::Label { key: key.clone(), value: value.clone() });
+            return Some(FilterReason::Label { key: key.clone(), value: value.clone() });
         }
     }
     let short = shortages(wanted, &site.free);
     if !short.is_empty() {
-        return Some(Obstacle::Short(short));
+        return Some(FilterReason::Insufficient(short));
     }
     site.partners.iter().filter(|partner| partner.assured).find_map(|partner| {
         let most = partner.limit?;
-        partner.delay.is_none_or(|delay| delay.one_way > most).then(|| Obstacle::Delay {
+        partner.delay.is_none_or(|delay| delay.one_way > most).then(|| FilterReason::Delay {
             channel: partner.channel.to_string(),
             other: partner.other.to_string(),
             delay: partner.delay.map(|delay| delay.one_way),
-            most,
+            max: most,
         })
     })
 }
@@ -346,7 +346,7 @@ fn score(
     raws: &[[Option<f64>; N]],
     partners: &[f64],
     weights: &[f64; N],
-    usual: Option<&Usual>,
+    usual: Option<&ScoreScale>,
 ) {
     let parts = if usual.is_some() { NODE_PARTS } else { PARTS };
     for (part, ((name, unit), weight)) in parts.into_iter().zip(weights).enumerate() {
@@ -358,7 +358,7 @@ fn score(
         let mut feasible = 0.0;
         let mut sum = 0.0;
         for (at, (candidate, raw)) in candidates.iter().zip(raws).enumerate() {
-            if candidate.obstacle.is_none() {
+            if candidate.filter_reason.is_none() {
                 feasible += 1.0;
                 sum += raw[part].unwrap_or_else(|| assumed(at));
             }
@@ -371,7 +371,7 @@ fn score(
             None => mean,
         };
         for (at, (candidate, raw)) in candidates.iter_mut().zip(raws).enumerate() {
-            if candidate.obstacle.is_some() {
+            if candidate.filter_reason.is_some() {
                 continue;
             }
             let value = raw[part].unwrap_or_else(|| assumed(at));

@@ -1,3 +1,5 @@
+//! Tests of node and cluster scores.
+
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{Bytes, MilliCpu};
 
@@ -43,11 +45,11 @@ fn ranking_prefers_the_emptier_site_and_its_parts_add_up() {
 
 #[test]
 fn ranking_of_nodes_adds_up_and_looks_ahead() {
-    let mut sums = crate::usual::Sums::default();
+    let mut sums = crate::score_scale::ClusterTotals::default();
     sums.add_node(&site("", 0).capacity, None, None);
     sums.add_service(2.0, 200.0);
     let sites = [site("wide", 1_000), site("half", 600), site("full", 150)];
-    let ranking = rank_nodes(&sites, &wanted(), &[], Profile::Balanced, &sums.usual());
+    let ranking = rank_nodes(&sites, &wanted(), &[], Profile::Balanced, &sums.score_scale());
     let names: Vec<&str> = ranking.candidates.iter().map(|c| c.name.as_str()).collect();
     assert_eq!(names, ["wide", "half", "full"]);
     for candidate in &ranking.candidates {
@@ -83,7 +85,7 @@ fn ranking_of_an_unknown_delay_takes_the_worst_known_not_zero() {
 #[test]
 fn ranking_without_a_feasible_site_counts_the_reasons() {
     let mut barred = site("b", 1_000);
-    barred.barred = Some(Obstacle::Other("has not answered for 4.0 s".into()));
+    barred.barred = Some(FilterReason::Other("has not answered for 4.0 s".into()));
     let ranking = rank(&[site("a", 50), barred], &wanted(), &[], Profile::Balanced);
     assert!(ranking.best().is_none());
     assert_eq!(ranking.reasons(), "1× has not answered for 4.0 s; 1× not enough cpu: wants 100m, 50m free");
@@ -121,7 +123,7 @@ fn ranking_filters_by_the_delay_of_an_assured_channel_and_only_scores_that_of_a_
     };
     let names = |assured| {
         let ranking = rank(&all(assured), &wanted(), &[], Profile::Balanced);
-        let left = ranking.candidates.iter().filter(|c| c.obstacle.is_none()).map(|c| c.name.clone());
+        let left = ranking.candidates.iter().filter(|c| c.filter_reason.is_none()).map(|c| c.name.clone());
         (left.collect::<Vec<_>>(), ranking.reasons())
     };
     assert_eq!(names(false).0, ["near", "far", "unknown"]);
@@ -150,10 +152,10 @@ fn ranking_with_copies_to_be_kept_apart_prefers_an_empty_site_whatever_else_it_c
     empty.power = Some((MilliWatts(100_000), MilliWatts(400_000)));
     let mut taken = site("taken", 900);
     (taken.copies, taken.power) = (1, Some((MilliWatts(10_000), MilliWatts(40_000))));
-    let best = |weighing: Weighing| {
+    let best = |weighing: ScoreWeights| {
         let ranking = rank(&[empty.clone(), taken.clone()], &wanted(), &[], weighing);
         ranking.best().map(|c| c.name.clone())
     };
     assert_eq!(best(Profile::Greenness.into()).as_deref(), Some("taken"));
-    assert_eq!(best(Weighing { profile: Profile::Greenness, apart: true }).as_deref(), Some("empty"));
+    assert_eq!(best(ScoreWeights { profile: Profile::Greenness, apart: true }).as_deref(), Some("empty"));
 }

@@ -4,8 +4,8 @@
 use serde_json::Value;
 
 use super::placement::Spread;
-use super::plain::items;
 use super::pod::PodSpec;
+use super::process_support::items;
 use super::selector::Selector;
 use super::warnings::is_filled;
 use crate::demands::{HOSTNAME_LABEL, ZONE_LABEL};
@@ -43,7 +43,7 @@ impl PodSpec {
     }
 
     /// Returns the node labels required by `nodeName` and by a required node affinity.
-    pub(super) fn node_demands(&self) -> impl Iterator<Item = (String, String)> {
+    pub(super) fn required_node_labels(&self) -> impl Iterator<Item = (String, String)> {
         let term = |(_, term): (usize, &Value)| {
             let labels = items(term, "matchExpressions")
                 .map(|(_, of)| requirement(of["key"].as_str().unwrap_or_default(), of));
@@ -60,7 +60,7 @@ impl PodSpec {
 
     /// Adds the service's required anti-affinities to itself to `spread`. `names` holds the service and
     /// application names.
-    pub(super) fn kept_apart(&self, names: [&str; 2], mut spread: Spread) -> Spread {
+    pub(super) fn spread_with_anti_affinity(&self, names: [&str; 2], mut spread: Spread) -> Spread {
         for (_, term) in items(&self.affinity()["podAntiAffinity"], REQUIRED) {
             match own_topology(term, names) {
                 Some(HOSTNAME_LABEL) => spread.max_per_node = Some(1),
@@ -72,7 +72,7 @@ impl PodSpec {
     }
 
     /// Returns the paths of the `affinity` fields that placement ignores.
-    pub(super) fn idle_affinity(&self, names: [&str; 2]) -> Vec<String> {
+    pub(super) fn ignored_affinity_paths(&self, names: [&str; 2]) -> Vec<String> {
         let all = self.affinity();
         let whole = [
             ("nodeAffinity", PREFERRED),

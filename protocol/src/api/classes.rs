@@ -11,13 +11,13 @@ use crate::workload::{PartitionPolicy, RestartPolicy};
 /// An enumeration with a fixed set of string values.
 pub trait Choice: Copy + Sized + 'static {
     /// All values, in the order of the documentation.
-    const WORDS: &'static [&'static str];
+    const NAMES: &'static [&'static str];
 
     /// Parses a value. The comparison is case-sensitive, as in Kubernetes.
-    fn from_word(word: &str) -> Option<Self>;
+    fn from_name(word: &str) -> Option<Self>;
 
     /// Returns the value as written in a manifest.
-    fn word(self) -> &'static str;
+    fn as_str(self) -> &'static str;
 }
 
 macro_rules! choice {
@@ -32,16 +32,16 @@ macro_rules! choice {
         }
 
         impl Choice for $name {
-            const WORDS: &'static [&'static str] = &[$($word),+];
+            const NAMES: &'static [&'static str] = &[$($word),+];
 
-            fn from_word(word: &str) -> Option<Self> {
+            fn from_name(word: &str) -> Option<Self> {
                 match word {
                     $($word => Some(Self::$variant),)+
                     _ => None,
                 }
             }
 
-            fn word(self) -> &'static str {
+            fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $word,)+
                 }
@@ -50,7 +50,7 @@ macro_rules! choice {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.pad(self.word())
+                f.pad(self.as_str())
             }
         }
     };

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::causes::{self, Cause};
 use super::error::ManifestError;
-use super::locate::{line_of, typed_at};
+use super::locate::{line_of, source_text_at};
 use super::manifest::CodecoApp;
 use super::read::app::read_app;
 use super::read::{Node, Problem, QUOTE_IT, Report};
@@ -145,7 +145,7 @@ impl File<'_> {
         });
         let line = text.filter(|_| !self.json).and_then(|text| line_of(text, &path));
         if hint.as_deref() == Some(QUOTE_IT)
-            && let Some(typed) = text.and_then(|text| typed_at(text, &path))
+            && let Some(typed) = text.and_then(|text| source_text_at(text, &path))
         {
             found = format!("{typed:.80}");
             hint = Some(format!("{QUOTE_IT}: \"{found}\""));

@@ -19,7 +19,7 @@ pub(super) fn line_of(text: &str, path: &Path) -> Option<u64> {
 }
 
 /// Returns the source text of a number or boolean.
-pub(super) fn typed_at(text: &str, path: &Path) -> Option<String> {
+pub(super) fn source_text_at(text: &str, path: &Path) -> Option<String> {
     let typed = Cell::new(None);
     // Every walk ends in an error.
     let _ = Walk(&path.segments(), Some(&typed)).deserialize(serde_yaml_ng::Deserializer::from_str(text));

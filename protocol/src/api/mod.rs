@@ -13,9 +13,9 @@ mod load;
 mod locate;
 mod manifest;
 mod placement;
-mod plain;
 mod pod;
 mod probe;
+mod process_support;
 mod quantity;
 mod read;
 mod resolve;
@@ -43,13 +43,15 @@ pub use placement::{
     DisruptionBudget, MAX_UNAVAILABLE_DEFAULT, Placement, PlacementRules, REPLICAS_DEFAULT,
     REPLICAS_PER_APP_MAX, REPLICAS_PER_SERVICE_MAX, SELECTOR_LABELS_MAX, Spread,
 };
-pub use plain::{ignored_by_processes, items, needs_kubernetes};
 pub use pod::{
     CONTAINER_ITEMS_MAX, CONTAINERS_MAX, CPU_REQUEST_DEFAULT, Container, ContainerPort, EnvVar,
     GRACE_SECONDS_DEFAULT, GRACE_SECONDS_MAX, MEMORY_REQUEST_DEFAULT, PodSpec, ResourceDemands,
 };
-pub use probe::{Check, Probe, ProbeKind};
-pub use quantity::{QUANTITY_LEN_MAX, Quantity, QuantityError, QuantityProblem, meant_as_mega, parse_count};
+pub use probe::{Probe, ProbeAction, ProbeKind};
+pub use process_support::{ignored_by_processes, items, needs_kubernetes};
+pub use quantity::{
+    QUANTITY_LEN_MAX, Quantity, QuantityError, QuantityProblem, milli_bandwidth_warning, parse_count,
+};
 pub use resolve::{
     ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV, ResolvedApp,
     ResolvedService,

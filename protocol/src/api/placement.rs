@@ -102,7 +102,7 @@ pub struct DisruptionBudget {
 impl PlacementRules {
     /// Returns these rules, with unset fields taken from `general`.
     #[must_use]
-    pub fn over(&self, general: &PlacementRules) -> PlacementRules {
+    pub fn with_defaults(&self, general: &PlacementRules) -> PlacementRules {
         PlacementRules {
             replicas: self.replicas.or(general.replicas.filter(|_| self.each.is_none())),
             each: self.each.or(general.each.filter(|_| self.replicas.is_none())),
@@ -133,7 +133,7 @@ impl Placement {
     /// Returns the effective rules for `service`.
     #[must_use]
     pub fn rules_for(&self, service: &str) -> PlacementRules {
-        self.services.get(service).map_or_else(|| self.all.clone(), |own| own.over(&self.all))
+        self.services.get(service).map_or_else(|| self.all.clone(), |own| own.with_defaults(&self.all))
     }
 }
 

@@ -35,7 +35,7 @@ impl ProbeKind {
 
 /// The action of a probe. A host of `None` means the replica's own address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Check {
+pub enum ProbeAction {
     /// Runs a command, which must exit with 0.
     Exec(Vec<String>),
     /// Sends an HTTP request; the status must be from 200 to 399.
@@ -71,7 +71,7 @@ pub enum Check {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Probe {
     /// The action to perform.
-    pub check: Check,
+    pub check: ProbeAction,
     /// Delay between the container's start and the first check.
     pub initial_delay: Duration,
     /// Interval between checks.

@@ -101,7 +101,7 @@ pub fn parse_count(text: &str) -> Result<u64, QuantityError> {
 
 /// Returns a warning for a bandwidth such as `100m`, which means 0.1 bit/s.
 #[must_use]
-pub fn meant_as_mega(text: &str) -> Option<String> {
+pub fn milli_bandwidth_warning(text: &str) -> Option<String> {
     let number = text.strip_suffix('m')?;
     let read = BitsPerSecond::parse_quantity(text).ok()?;
     Some(format!("{text} is {read}: m is a thousandth; did you mean {number}M?"))

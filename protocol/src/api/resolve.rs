@@ -113,7 +113,7 @@ impl ResolvedApp {
 }
 
 /// Boxed because the error is large and rarely constructed here.
-type Wrong = Box<ManifestError>;
+type ResolveError = Box<ManifestError>;
 
 impl CodecoApp {
     /// Returns all validation errors. Always empty for results of [`super::load_manifests`]; use it for
@@ -122,14 +122,14 @@ impl CodecoApp {
     pub fn check(&self) -> Vec<ManifestError> {
         let value = match serde_json::to_value(self) {
             Ok(value) => value,
-            Err(error) => return vec![*self.wrong("", "an application", &error)],
+            Err(error) => return vec![*self.field_error("", "an application", &error)],
         };
         let report = Report::default();
         read_app(&Node::root(&value, &report));
         let problem = |p: super::read::Problem| ManifestError {
             hint: p.hint,
             found: p.found,
-            ..*self.wrong(&p.path.to_string(), &p.expected, &"")
+            ..*self.field_error(&p.path.to_string(), &p.expected, &"")
         };
         report.into_problems().into_iter().map(problem).collect()
     }
@@ -143,7 +143,7 @@ impl CodecoApp {
         if errors.is_empty() { self.resolve_checked(generation).map_err(|e| vec![*e]) } else { Err(errors) }
     }
 
-    fn wrong(&self, field: &str, expected: &str, found: &dyn Display) -> Wrong {
+    fn field_error(&self, field: &str, expected: &str, found: &dyn Display) -> ResolveError {
         Box::new(ManifestError {
             file: format!("{}/{}", self.metadata.namespace, self.metadata.name),
             document: 0,
@@ -155,13 +155,14 @@ impl CodecoApp {
         })
     }
 
-    fn resolve_checked(&self, generation: u64) -> Result<ResolvedApp, Wrong> {
+    fn resolve_checked(&self, generation: u64) -> Result<ResolvedApp, ResolveError> {
         let spec = &self.spec;
         let name = |field: &str, text: &str| {
-            AppName::new(text).map_err(|_| self.wrong(field, "a name (RFC 1123)", &format_args!("{text:?}")))
+            AppName::new(text)
+                .map_err(|_| self.field_error(field, "a name (RFC 1123)", &format_args!("{text:?}")))
         };
         let namespace = Namespace::new(self.metadata.namespace.as_str())
-            .map_err(|error| self.wrong("metadata.namespace", "a name (RFC 1123)", &error.found))?;
+            .map_err(|error| self.field_error("metadata.namespace", "a name (RFC 1123)", &error.found))?;
         let app = name("metadata.name", &self.metadata.name)?;
         let energy = spec.app_energy_limit.as_deref().map(str::parse::<u8>).transpose();
         let mut services = Vec::new();
@@ -184,7 +185,8 @@ impl CodecoApp {
             compliance: spec.compliance_class.unwrap_or_default(),
             failure_tolerance: spec.app_failure_tolerance.unwrap_or_default(),
             profile: spec.performance_profile.unwrap_or_default(),
-            energy_limit_percent: energy.map_err(|e| self.wrong("spec.appEnergyLimit", "0 to 100", &e))?,
+            energy_limit_percent: energy
+                .map_err(|e| self.field_error("spec.appEnergyLimit", "0 to 100", &e))?,
             adopt_after: self.quantity(
                 "spec.placement.adoptAfter",
                 spec.placement.as_ref().and_then(|placement| placement.adopt_after.as_deref()),
@@ -194,13 +196,14 @@ impl CodecoApp {
         })
     }
 
-    fn service_name(&self, field: &str, text: &str) -> Result<ServiceName, Wrong> {
-        ServiceName::new(text).map_err(|_| self.wrong(field, "a name (RFC 1123)", &format_args!("{text:?}")))
+    fn service_name(&self, field: &str, text: &str) -> Result<ServiceName, ResolveError> {
+        ServiceName::new(text)
+            .map_err(|_| self.field_error(field, "a name (RFC 1123)", &format_args!("{text:?}")))
     }
 
-    fn quantity<Q: Quantity>(&self, field: &str, text: Option<&str>) -> Result<Option<Q>, Wrong> {
+    fn quantity<Q: Quantity>(&self, field: &str, text: Option<&str>) -> Result<Option<Q>, ResolveError> {
         let error = |e: super::quantity::QuantityError| {
-            self.wrong(field, &e.expected, &format_args!("{:?}", e.found))
+            self.field_error(field, &e.expected, &format_args!("{:?}", e.found))
         };
         text.map(Q::parse_quantity).transpose().map_err(error)
     }
@@ -211,7 +214,7 @@ impl CodecoApp {
         namespace: &Namespace,
         app: &AppName,
         generation: u64,
-    ) -> Result<ResolvedService, Wrong> {
+    ) -> Result<ResolvedService, ResolveError> {
         let name = self.service_name("serviceName", &service.service_name)?;
         let rules = self
             .spec
@@ -225,7 +228,7 @@ impl CodecoApp {
         }
         let mut node_selector = pod.node_selector.clone();
         node_selector.extend(rules.node_selector.unwrap_or_default());
-        node_selector.extend(pod.node_demands());
+        node_selector.extend(pod.required_node_labels());
         let mut workload = WorkloadSpec {
             namespace: namespace.clone(),
             app: app.clone(),
@@ -241,7 +244,8 @@ impl CodecoApp {
                 pod.termination_grace_period_seconds.unwrap_or(GRACE_SECONDS_DEFAULT),
             ),
             partition: rules.partition_policy.unwrap_or_else(|| pod.partition_default()).into(),
-            pod_spec_json: serde_json::to_string(pod).map_err(|e| self.wrong("podspec", "a pod spec", &e))?,
+            pod_spec_json: serde_json::to_string(pod)
+                .map_err(|e| self.field_error("podspec", "a pod spec", &e))?,
             lost_after: self.quantity("lostAfter", rules.lost_after.as_deref())?,
         };
         if rules.cold_start == Some(ColdStart::Alone) && workload.asks_after_cold_start() {
@@ -255,7 +259,8 @@ impl CodecoApp {
             settings::VALUES,
             rules.values.and_then(|values| serde_json::to_string(&values).ok()),
         );
-        let mut spread = pod.kept_apart([name.as_str(), app.as_str()], rules.spread.unwrap_or_default());
+        let mut spread =
+            pod.spread_with_anti_affinity([name.as_str(), app.as_str()], rules.spread.unwrap_or_default());
         if rules.each == Some(Each::Node) || !workload.host_ports().is_empty() {
             spread.max_per_node = Some(1);
         }
@@ -282,7 +287,7 @@ impl CodecoApp {
         namespace: &Namespace,
         app: &AppName,
         service: &ServiceName,
-    ) -> Result<ContainerSpec, Wrong> {
+    ) -> Result<ContainerSpec, ResolveError> {
         let text = |name: &str, default: &'static str| {
             container.resources.request(name).map_or_else(|| default.to_owned(), str::to_owned)
         };
@@ -292,7 +297,7 @@ impl CodecoApp {
         // Limits first, so that a request of the same name wins.
         for (name, amount) in container.resources.limits.iter().chain(&container.resources.requests) {
             if name.contains('/') {
-                let count = parse_count(amount).map_err(|e| self.wrong(name, &e.expected, &e.found))?;
+                let count = parse_count(amount).map_err(|e| self.field_error(name, &e.expected, &e.found))?;
                 requests.extended.insert(name.clone(), count);
             }
         }
@@ -312,7 +317,7 @@ impl CodecoApp {
         })
     }
 
-    fn channel(&self, channel: &Channel, from: &ServiceName) -> Result<ChannelSpec, Wrong> {
+    fn channel(&self, channel: &Channel, from: &ServiceName) -> Result<ChannelSpec, ResolveError> {
         let other = &channel.other_service;
         let to = self.service_name("otherService.serviceName", &other.service_name)?;
         let is_here = self.spec.services.iter().any(|service| service.service_name == other.service_name);
@@ -329,7 +334,8 @@ impl CodecoApp {
         Ok(ChannelSpec {
             name: channel.channel_name.clone().unwrap_or_else(|| format!("{from}-{to}")),
             from: from.clone(),
-            to_app: to_app.map_err(|e| self.wrong("otherService.appName", "a name (RFC 1123)", &e.found))?,
+            to_app: to_app
+                .map_err(|e| self.field_error("otherService.appName", "a name (RFC 1123)", &e.found))?,
             to,
             port: other.port,
             assured: channel.service_class == Some(ServiceClass::Assured),

@@ -30,8 +30,8 @@ pub(super) struct Chunk<'a> {
     pub(super) lines_before: u64,
 }
 
-/// Splits at `---` and `...`, which no YAML construct may hold at the start of a line. Documents without content
-/// are left out.
+/// Splits at `---` and `...`, which no YAML construct may hold at the start of a line. Documents without
+/// content are left out.
 pub(super) fn split(text: &str) -> Vec<Chunk<'_>> {
     let mut chunks = Vec::new();
     let (mut start, mut lines_before) = (0, 0);
@@ -131,19 +131,19 @@ pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f
     if !json && let Some(line) = tab_near(text, line) {
         return Err(TreeError::Tab { line });
     }
-    Err(TreeError::Syntax { message: without_places(&message), line })
+    Err(TreeError::Syntax { message: without_positions(&message), line })
 }
 
 /// The parser's message and line.
-type Refusal = (String, Option<u64>);
+type ParserError = (String, Option<u64>);
 
-fn read_json(text: &str, seed: Tree<'_>) -> Result<Value, Refusal> {
+fn read_json(text: &str, seed: Tree<'_>) -> Result<Value, ParserError> {
     let mut deserializer = serde_json::Deserializer::from_str(text);
     let value = seed.deserialize(&mut deserializer).and_then(|value| deserializer.end().map(|()| value));
     value.map_err(|error| (error.to_string(), u64::try_from(error.line()).ok()))
 }
 
-fn read_yaml(text: &str, seed: Tree<'_>) -> Result<Value, Refusal> {
+fn read_yaml(text: &str, seed: Tree<'_>) -> Result<Value, ParserError> {
     let refusal = |error: serde_yaml_ng::Error| {
         (error.to_string(), error.location().and_then(|at| u64::try_from(at.line()).ok()))
     };
@@ -169,7 +169,7 @@ fn tab_near(text: &str, line: Option<u64>) -> Option<u64> {
 
 /// Removes «at line 3 column 4» from a parser message: the parser counts lines within the document, not the
 /// file.
-fn without_places(message: &str) -> String {
+fn without_positions(message: &str) -> String {
     let parts = message.split(", ").map(|part| part.split(" at line ").next().unwrap_or(part));
     let cut: String = parts.collect::<Vec<_>>().join(", ");
     cut.chars().take(200).collect()

@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 
 use super::manifest::{CodecoApp, ServiceSpec};
 use super::pod::PodSpec;
-use super::quantity::{Quantity as _, meant_as_mega};
-use super::read::known;
+use super::quantity::{Quantity as _, milli_bandwidth_warning};
+use super::read::pod_fields;
 use crate::units::{Bytes, Micros, MilliCpu};
 
 /// Maximum number of warnings per service.
@@ -29,7 +29,7 @@ impl CodecoApp {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let of_service = |service: &ServiceSpec| {
-            let idle = service.pod_spec.idle_affinity([&service.service_name, &self.metadata.name]);
+            let idle = service.pod_spec.ignored_affinity_paths([&service.service_name, &self.metadata.name]);
             let idle = idle.iter().map(|field| {
                 format!("{field} counts for nothing in placement; use placement.spread, or a channel")
             });
@@ -58,9 +58,9 @@ fn fields(pod: &PodSpec) -> Vec<String> {
             unknown.map(|key| format!("{prefix}{key:.64} is no field of Kubernetes that is known here")),
         );
     };
-    note_unknown("", &pod.other, known::POD);
+    note_unknown("", &pod.other, pod_fields::POD);
     for (at, container) in pod.containers.iter().enumerate() {
-        note_unknown(&format!("containers[{at}]."), &container.other, known::CONTAINER);
+        note_unknown(&format!("containers[{at}]."), &container.other, pod_fields::CONTAINER);
     }
     warnings
 }
@@ -115,7 +115,7 @@ fn channels(service: &ServiceSpec) -> Vec<String> {
         let bandwidth = settings.min_bandwidth.as_deref().or(settings.bandwidth.as_deref());
         warnings.extend(
             bandwidth
-                .and_then(meant_as_mega)
+                .and_then(milli_bandwidth_warning)
                 .map(|doubt| format!("serviceChannels[{at}]: bandwidth {doubt}")),
         );
         let is_doubtful = |text: &&str| {

@@ -22,7 +22,7 @@ pub struct Delta {
 
 /// The version of a map that a member holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
-pub struct Mark {
+pub struct MapVersion {
     /// Incarnation of the map.
     pub incarnation: u64,
     /// Version within that incarnation.

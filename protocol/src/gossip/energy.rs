@@ -42,7 +42,7 @@ pub enum EnergySource {
 impl EnergySource {
     /// Returns the name used in metrics and views.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Kepler => "kepler",
             Self::Rapl => "rapl",
@@ -53,7 +53,7 @@ impl EnergySource {
 
 impl fmt::Display for EnergySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 

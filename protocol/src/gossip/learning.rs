@@ -34,7 +34,7 @@ pub struct LearningError {
 
 // Most arguments are numbers and literals.
 #[allow(clippy::needless_pass_by_value)]
-fn wrong(field: &'static str, found: impl ToString, expected: impl ToString) -> LearningError {
+fn invalid_field(field: &'static str, found: impl ToString, expected: impl ToString) -> LearningError {
     LearningError { field, found: found.to_string(), expected: expected.to_string() }
 }
 
@@ -54,15 +54,21 @@ pub struct LoadSeries {
 impl LoadSeries {
     fn check(&self, field: &'static str) -> Result<(), LearningError> {
         if self.window.len() != WINDOW {
-            return Err(wrong(field, format!("{} steps", self.window.len()), format!("{WINDOW} steps")));
+            return Err(invalid_field(
+                field,
+                format!("{} steps", self.window.len()),
+                format!("{WINDOW} steps"),
+            ));
         }
         if !self.season.is_empty() && self.season.len() != HORIZON {
             let found = format!("{} steps of a season", self.season.len());
-            return Err(wrong(field, found, format!("{HORIZON} or none")));
+            return Err(invalid_field(field, found, format!("{HORIZON} or none")));
         }
         let all = self.window.iter().chain(&self.season).chain([&self.mean, &self.median]);
         match all.into_iter().find(|share| **share > WHOLE) {
-            Some(share) => Err(wrong(field, format!("a load of {share} ‰"), format!("0 to {WHOLE} ‰"))),
+            Some(share) => {
+                Err(invalid_field(field, format!("a load of {share} ‰"), format!("0 to {WHOLE} ‰")))
+            }
             None => Ok(()),
         }
     }
@@ -88,7 +94,7 @@ impl LoadFact {
     /// [`LearningError`] names the field.
     pub fn check(&self) -> Result<(), LearningError> {
         if self.step_ms == 0 {
-            return Err(wrong("step", 0, "at least 1 ms"));
+            return Err(invalid_field("step", 0, "at least 1 ms"));
         }
         self.cpu.check("cpu")?;
         self.memory.check("memory")
@@ -100,10 +106,14 @@ pub type LossPpm = (String, u32);
 
 fn check_texts(text: &str, losses: &[LossPpm]) -> Result<(), LearningError> {
     if text.len() > TEXT_MAX {
-        return Err(wrong("text", format!("{} bytes", text.len()), format!("at most {TEXT_MAX}")));
+        return Err(invalid_field("text", format!("{} bytes", text.len()), format!("at most {TEXT_MAX}")));
     }
     if losses.len() > LOSSES_MAX || losses.iter().any(|(name, _)| name.len() > 32) {
-        return Err(wrong("losses", format!("{} entries", losses.len()), "at most 8 with short names"));
+        return Err(invalid_field(
+            "losses",
+            format!("{} entries", losses.len()),
+            "at most 8 with short names",
+        ));
     }
     Ok(())
 }
@@ -147,7 +157,7 @@ pub struct ModelFact {
     /// Loss of the model and of each baseline, on held-out windows.
     pub losses: Vec<LossPpm>,
     /// The learner's current activity.
-    pub doing: String,
+    pub activity: String,
 }
 
 impl ModelFact {
@@ -158,9 +168,9 @@ impl ModelFact {
     pub fn check(&self) -> Result<(), LearningError> {
         if self.artefact.len() > ARTEFACT_MAX {
             let found = format!("{} bytes", self.artefact.len());
-            return Err(wrong("artefact", found, format!("at most {ARTEFACT_MAX}")));
+            return Err(invalid_field("artefact", found, format!("at most {ARTEFACT_MAX}")));
         }
-        check_texts(&self.doing, &self.losses)
+        check_texts(&self.activity, &self.losses)
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bincode::{Decode, Encode};
 
-use super::{Delta, Mark, SealedDelta};
+use super::{Delta, MapVersion, SealedDelta};
 use crate::coordinate::Coordinate;
 use crate::ids::{Identity, MemberId};
 use crate::wire::WireMessage;
@@ -28,7 +28,7 @@ pub enum Probe {
         sequence: u32,
         /// True if the sender has received from the receiver within its window. Only then does the ping prove
         /// that the link works both ways.
-        heard_you: bool,
+        reverse_path_ok: bool,
         /// Digest of the sender's membership view.
         view: u32,
     },
@@ -73,7 +73,7 @@ pub const NOWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::I
 impl Hint {
     /// Returns `true` if the address can be dialled.
     #[must_use]
-    pub fn is_somewhere(&self) -> bool {
+    pub fn has_address(&self) -> bool {
         !self.address.ip().is_unspecified() && self.address.port() != 0
     }
 }
@@ -93,7 +93,7 @@ pub enum Rumor {
         /// The target's life that the vote refers to.
         life: Life,
         /// True if the target is unresponsive; false withdraws the vote.
-        stands: bool,
+        active: bool,
         /// Sequence number per observer and target; the highest wins.
         number: u64,
     },
@@ -127,14 +127,15 @@ pub enum Rumor {
 /// One message on a gossip stream.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum GossipMessage {
-    /// Unsigned facts of the sender. Never sent and always refused; it keeps the later variants' numbers on the wire.
+    /// Unsigned facts of the sender. Never sent and always refused; it keeps the later variants' numbers on
+    /// the wire.
     State(Delta),
     /// Addresses of other members.
     Hints(Vec<Hint>),
     /// Membership updates.
     Rumors(Vec<Rumor>),
     /// The sender's versions of these cluster members' maps. Requests the newer entries.
-    Have(Vec<(MemberId, Mark)>),
+    Have(Vec<(MemberId, MapVersion)>),
     /// Unsigned facts of another member. Never sent and always refused, like `State`.
     Relay {
         /// The member that owns the facts.
@@ -148,7 +149,7 @@ pub enum GossipMessage {
     Sealed(SealedDelta),
     /// The sender's versions of these cluster members' maps. A receiver that is behind may request the newer
     /// entries.
-    Offer(Vec<(MemberId, Mark)>),
+    Offer(Vec<(MemberId, MapVersion)>),
 }
 
 impl WireMessage for GossipMessage {

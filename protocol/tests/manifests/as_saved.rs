@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use codeco_protocol::api::{
-    Check, CodecoApp, Probe, ProbeKind, ignored_by_processes, load_manifests, needs_kubernetes,
+    CodecoApp, Probe, ProbeAction, ProbeKind, ignored_by_processes, load_manifests, needs_kubernetes,
 };
 use codeco_protocol::text::decode;
 use serde_json::{Value, json};
@@ -207,7 +207,7 @@ fn probe_has_the_defaults_of_kubernetes_and_finds_its_port_by_name() {
         "ports: [{name: web, containerPort: 81}], livenessProbe: {tcpSocket: {port: web}}",
     ));
     let expected = Probe {
-        check: Check::Tcp { host: None, port: 81 },
+        check: ProbeAction::Tcp { host: None, port: 81 },
         initial_delay: Duration::ZERO,
         period: Duration::from_secs(10),
         timeout: Duration::from_secs(1),

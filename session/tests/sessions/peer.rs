@@ -72,7 +72,7 @@ pub(super) async fn run(role: Role) {
         let node = node.clone();
         let (number, command) = line.split_once(' ').map(|(n, c)| (n.to_owned(), c.to_owned())).unwrap();
         // Commands start in order but may finish in any order.
-        let mut outcome = async move { node.obey(&command).await }.boxed();
+        let mut outcome = async move { node.execute(&command).await }.boxed();
         match futures::poll!(&mut outcome) {
             Poll::Ready(outcome) => println!("#{number} {outcome}"),
             Poll::Pending => drop(tokio::spawn(async move { println!("#{number} {}", outcome.await) })),
@@ -140,7 +140,7 @@ impl Node {
             .map_or_else(|| "never refused".to_owned(), |error| variant(&error))
     }
 
-    async fn obey(self, command: &str) -> String {
+    async fn execute(self, command: &str) -> String {
         let words: Vec<&str> = command.splitn(4, ' ').collect();
         match words[..] {
             ["dial", port, peer] => {

@@ -11,12 +11,12 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair,
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// One certificate authority and a folder for its certificates.
-pub(super) struct Stage {
+pub(super) struct Harness {
     folder: tempfile::TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
 }
 
-impl Stage {
+impl Harness {
     pub(super) fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
@@ -85,7 +85,7 @@ impl Peer {
     }
 
     /// Sends a command and returns its number.
-    pub(super) fn tell(&mut self, command: &str) -> u32 {
+    pub(super) fn send(&mut self, command: &str) -> u32 {
         self.commands += 1;
         writeln!(self.stdin, "{} {command}", self.commands).unwrap();
         self.commands
@@ -97,7 +97,7 @@ impl Peer {
     }
 
     pub(super) fn ask(&mut self, command: &str) -> String {
-        let command = self.tell(command);
+        let command = self.send(command);
         self.outcome(command)
     }
 
@@ -121,7 +121,7 @@ impl Peer {
     /// Opens a session with `other` and waits until both say it is up.
     pub(super) fn dial(&mut self, other: &mut Peer) {
         assert_eq!(other.ask(&format!("expect {}", self.name)), "expecting");
-        self.tell(&format!("dial {} {}", other.port, other.name));
+        self.send(&format!("dial {} {}", other.port, other.name));
         self.expect(&format!("attached {}", other.name));
         other.expect(&format!("attached {}", self.name));
     }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use codeco_membership::RingConfig;
 use codeco_protocol::units::Micros;
-use codeco_simulations::membership::{self, Effort, Extent, Figures};
+use codeco_simulations::membership::{self, Effort, MeasurementPlan, MembershipStats};
 use codeco_simulations::peak_megabytes;
 
 #[derive(Debug, Parser)]
@@ -85,11 +85,18 @@ fn main() -> ExitCode {
 fn figures(options: &Options, config: RingConfig) {
     let (kills, pauses) = (options.kills, options.pauses);
     for &nodes in &options.nodes {
-        let extent = Extent { kills, rest: 60, loss: 60, pauses, held: nodes.div_ceil(20), updates: 5 };
+        let extent = MeasurementPlan {
+            kills,
+            rest: 60,
+            loss: 60,
+            pauses,
+            paused_per_second: nodes.div_ceil(20),
+            updates: 5,
+        };
         let figures = membership::measure(nodes, config, options.seed, extent);
         let times = |name: &str, times: &[f64]| {
             let cell = |share| {
-                let quantile = Figures::quantile(times, share);
+                let quantile = MembershipStats::quantile(times, share);
                 quantile.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.2}"))
             };
             println!("{nodes:>6} {name:<32} {:>7} {:>7} {:>7}", cell(0.5), cell(0.99), cell(1.0));
@@ -116,7 +123,7 @@ fn bench(options: &Options, config: RingConfig, time: Micros) {
         "NODES", "VIRTUAL S", "REAL S", "RATIO", "US/NODE-S", "PEAK MB"
     );
     for &nodes in &options.nodes {
-        let rest = membership::rest(nodes, config, options.seed, time);
+        let rest = membership::measure_idle_cost(nodes, config, options.seed, time);
         let (played, took) = (rest.played.to_duration().as_secs_f64(), rest.took.as_secs_f64());
         println!(
             "{nodes:>6} {played:>10.1} {took:>10.2} {:>8.2} {:>14.2} {:>10}",

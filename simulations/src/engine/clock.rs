@@ -24,7 +24,7 @@ impl Clock {
     }
 
     /// Returns the earliest true time at which the clock reads at least `at`.
-    pub(crate) fn when(&self, at: BootTime) -> u64 {
+    pub(crate) fn true_time_of(&self, at: BootTime) -> u64 {
         let span = at.0.saturating_sub(self.local);
         self.started.saturating_add(span.saturating_mul(1_000_000).div_ceil(self.rate_ppm))
     }
@@ -40,7 +40,7 @@ mod tests {
         for _ in 0..1_000 {
             let clock = Clock::boot(rng.u64(0..1_000_000), &mut rng);
             let at = BootTime(rng.u64(60_000_000..90_000_000));
-            assert!(clock.read(clock.when(at)) >= at);
+            assert!(clock.read(clock.true_time_of(at)) >= at);
         }
     }
 }

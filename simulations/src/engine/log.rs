@@ -75,7 +75,7 @@ impl fmt::Display for Brief<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         use ControlMessage as M;
         match self.0 {
-            M::LeaseRequest { nonce, term_seen, incarnation, facts: _, held, told: _ } => {
+            M::LeaseRequest { nonce, term_seen, incarnation, facts: _, held, order: _ } => {
                 write!(f, "LeaseRequest {:x} term {term_seen} life {incarnation:?} holds", nonce & 0xffff)?;
                 held.iter().try_for_each(|h| write!(f, " {} {} {:?}", h.replica, h.token, h.phase))
             }
@@ -87,7 +87,7 @@ impl fmt::Display for Brief<'_> {
                 write!(f, "{:?}", self.0)
             }
             M::Fence { term } => write!(f, "Fence {term}"),
-            M::Report { term, facts, held, told: _ } => {
+            M::Report { term, facts, held, order: _ } => {
                 write!(f, "Report {term} life {:?} holds", facts.incarnation)?;
                 held.iter()
                     .try_for_each(|h| write!(f, " {} {} {:?}", h.brief.replica, h.brief.token, h.brief.phase))
@@ -101,7 +101,7 @@ impl fmt::Display for Brief<'_> {
             M::Close { term, replica, token } => write!(f, "Close {replica} {token} by {term}"),
             M::Closed { replica, token, reason, .. } => write!(f, "Closed {replica} {token} {reason:?}"),
             M::Stale { highest } => write!(f, "Stale {highest}"),
-            M::Status { replica, token, run, told: _ } => write!(f, "Status {replica} {token} {run:?}"),
+            M::Status { replica, token, run, order: _ } => write!(f, "Status {replica} {token} {run:?}"),
             M::BidRequest { request, demands, .. } => write!(f, "BidRequest {request} for {}", demands.len()),
             M::Bid { request, lines, .. } => {
                 write!(f, "Bid {request}")?;
@@ -138,15 +138,15 @@ impl fmt::Display for Brief<'_> {
                 )
             }
             M::Drop { app, epoch } => write!(f, "Drop {app} {epoch}"),
-            M::Election(message) => write!(f, "{}", Letter(message)),
+            M::Election(message) => write!(f, "{}", BriefElection(message)),
         }
     }
 }
 
 /// Formats an election message on one line.
-struct Letter<'a>(&'a ElectionMessage);
+struct BriefElection<'a>(&'a ElectionMessage);
 
-impl fmt::Display for Letter<'_> {
+impl fmt::Display for BriefElection<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         use ElectionMessage as M;
         match self.0 {

@@ -1,4 +1,5 @@
-//! The parts that every level of the simulator shares: event queue, clocks, event log, runtime, and invariant checks.
+//! The parts that every level of the simulator shares: event queue, clocks, event log, runtime, and invariant
+//! checks.
 
 pub(crate) mod clock;
 pub(crate) mod invariant;

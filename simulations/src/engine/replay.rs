@@ -37,7 +37,7 @@ fn elector(
         let ElectorOutput::Send { message: ControlMessage::Election(message), .. } = output else {
             return false;
         };
-        matches!(message, ElectionMessage::Ask { canvass: true, .. })
+        matches!(message, ElectionMessage::Ask { pre_vote: true, .. })
     };
     if !matches!(input, ElectorInput::Message { .. }) || led_to.iter().any(canvasses) {
         return Ok(());
@@ -65,7 +65,7 @@ fn elector(
         copy.snapshot() == core.snapshot()
             && stages(&copy) == stages(core)
             && copy.lead().is_ready() == core.lead().is_ready()
-            && copy.in_office().is_some() == core.in_office().is_some()
+            && copy.elected_lead().is_some() == core.elected_lead().is_some()
             && records(&out) == written
     };
     // That tick may itself have enabled work, by giving up a planned move. So also compare with a second
@@ -87,13 +87,13 @@ fn elector(
 /// Clones the elector before it handles `input`, if a timeout in the same step could give that input more
 /// effect. There are two cases. An offer is granted as far as possible at that moment, and a timeout may
 /// allow more. A lead without its lease ignores messages, but may regain the lease by removing a voter.
-pub(crate) fn before(core: &Elector, now: BootTime, input: &ElectorInput) -> Option<Elector> {
+pub(crate) fn clone_before_step(core: &Elector, now: BootTime, input: &ElectorInput) -> Option<Elector> {
     let is_offer = matches!(input, ElectorInput::Message { message: ControlMessage::Offer { .. }, .. });
-    (is_offer || (core.in_office().is_some() && !core.leads(now))).then(|| core.clone())
+    (is_offer || (core.elected_lead().is_some() && !core.is_leading(now))).then(|| core.clone())
 }
 
-/// Like [`elector`]. If that check fails and there is a clone from [`before`], retries on the clone: first a
-/// tick, then the message twice.
+/// Like [`elector`]. If that check fails and there is a clone from [`clone_before_step`], retries on the
+/// clone: first a tick, then the message twice.
 pub(crate) fn elector_or_after_time(
     core: &Elector,
     before: Option<Elector>,
@@ -111,7 +111,7 @@ pub(crate) fn elector_or_after_time(
 }
 
 /// Replays a message to a home. `timed_out` is true if the original step also handled a timeout.
-pub(crate) fn home(core: &Home, now: BootTime, input: &HomeInput, timely: bool) -> Result<(), Violation> {
+pub(crate) fn home(core: &Home, now: BootTime, input: &HomeInput, timed_out: bool) -> Result<(), Violation> {
     if !matches!(input, HomeInput::Message { .. }) {
         return Ok(());
     }
@@ -120,7 +120,7 @@ pub(crate) fn home(core: &Home, now: BootTime, input: &HomeInput, timely: bool) 
     // to the repeat.
     let mut out = Vec::new();
     copy.handle(now, HomeInput::Tick, &mut out);
-    if timely || out.iter().any(|o| matches!(o, HomeOutput::Journal(_))) {
+    if timed_out || out.iter().any(|o| matches!(o, HomeOutput::Journal(_))) {
         return Ok(());
     }
     let before = copy.snapshot();

@@ -45,7 +45,7 @@ pub(crate) struct Runtime {
     guard_until: BootTime,
     started: u64,
     /// The checkpoints that stopped copies have left on disk.
-    left: BTreeMap<(ReplicaId, Token), Reference>,
+    checkpoints: BTreeMap<(ReplicaId, Token), Reference>,
 }
 
 impl Runtime {
@@ -78,10 +78,10 @@ impl Runtime {
     pub(crate) fn stopped(&mut self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         let key = (replica.clone(), token);
         if self.processes.remove(&key).is_some_and(|process| process.runs() && process.is_fenced()) {
-            self.left
+            self.checkpoints
                 .extend(Reference::read(token.to_string().as_bytes()).ok().map(|left| (key.clone(), left)));
         }
-        self.left.get(&key).cloned()
+        self.checkpoints.get(&key).cloned()
     }
 
     pub(crate) fn remove(&mut self, replica: &ReplicaId, token: Token) {

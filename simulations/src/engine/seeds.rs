@@ -3,7 +3,8 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// Calls `run` for each seed, and returns the outcomes in the order of the seeds, however many threads ran them.
+/// Calls `run` for each seed, and returns the outcomes in the order of the seeds, however many threads ran
+/// them.
 ///
 /// # Errors
 /// The failure of the lowest seed that failed. No further seed is started after a failure.

@@ -1,17 +1,17 @@
 //! Executes acts: faults and operator commands. The target and duration of an act depend only on its own seed
 //! (`lot`), so that removing one act changes no other.
 
-use codeco_placement::election::elector::Written;
+use codeco_placement::election::elector::RecoveredJournal;
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::home::{Home, HomeOutput};
-use codeco_placement::ledger::{LedgerInput, Upkeep};
+use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BootTime, Bytes, MilliCpu};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::machine::FOR_GOOD;
-use super::net::{MILLION, Side};
+use super::machine::FOREVER;
+use super::net::{MILLION, MachineSet};
 use super::scenario::{Act, FaultKind};
 use super::world::{Core, Event, World};
 use crate::engine::invariant::Violation;
@@ -24,24 +24,24 @@ pub(crate) fn micros(seconds: f64) -> u64 {
 }
 
 impl World {
-    pub(crate) fn act(&mut self, act: &Act) -> Result<(), Violation> {
+    pub(crate) fn execute_act(&mut self, act: &Act) -> Result<(), Violation> {
         if self.series.every > 0 && !matches!(act, Act::User { .. }) {
             self.series.timeline.push((super::series::seconds(self.now), act.to_string()));
         }
         match act {
             Act::Fault { kind, lot } => {
-                if !self.stormy {
+                if !self.faults_active {
                     return Ok(());
                 }
                 let mut lot = fastrand::Rng::with_seed(*lot);
                 self.counts.faults.add(*kind);
                 self.log.line(self.now, format_args!("fault {kind:?}"));
-                self.fault(*kind, &mut lot)
+                self.inject_fault(*kind, &mut lot)
             }
-            Act::User { lot } if self.stormy => self.user(&mut fastrand::Rng::with_seed(*lot)),
+            Act::User { lot } if self.faults_active => self.user_request(&mut fastrand::Rng::with_seed(*lot)),
             Act::User { .. } => Ok(()),
             Act::Apply { app, copy } => self.apply_manifest(*app, *copy),
-            Act::Move { app, copy, stop } => self.hand_over(*app, *copy, *stop),
+            Act::Move { app, copy, stop } => self.move_user(*app, *copy, *stop),
             Act::NewApp { lot } => self.new_app(&mut fastrand::Rng::with_seed(*lot)),
             Act::CutClusters { clusters, for_s } => {
                 let inside: Vec<usize> =
@@ -64,15 +64,15 @@ impl World {
         }
     }
 
-    fn any_node(&self, lot: &mut fastrand::Rng) -> usize {
+    fn random_node(&self, rng: &mut fastrand::Rng) -> usize {
         let hubs = self.scenario.fleet.hubs;
-        lot.usize(hubs..self.machines.len())
+        rng.usize(hubs..self.machines.len())
     }
 
-    fn fault(&mut self, kind: FaultKind, lot: &mut fastrand::Rng) -> Result<(), Violation> {
-        let node = self.any_node(lot);
-        let cluster = lot.usize(0..self.clusters.len());
-        let span = lot.u64(200_000..12_000_000);
+    fn inject_fault(&mut self, kind: FaultKind, rng: &mut fastrand::Rng) -> Result<(), Violation> {
+        let node = self.random_node(rng);
+        let cluster = rng.usize(0..self.clusters.len());
+        let span = rng.u64(200_000..12_000_000);
         match kind {
             FaultKind::Crash => self.crash(node),
             FaultKind::CrashLead => {
@@ -80,35 +80,35 @@ impl World {
                 self.crash(at)
             }
             FaultKind::CorePanic => {
-                let at = lot.usize(0..self.machines.len());
+                let at = rng.usize(0..self.machines.len());
                 let cores = [Core::Ledger, Core::Elector, Core::Home];
-                self.fail_core(at, cores[lot.usize(0..cores.len())]);
+                self.fail_core(at, cores[rng.usize(0..cores.len())]);
                 Ok(())
             }
             FaultKind::Reboot => {
-                self.machines[node].down_until = self.now + lot.u64(500_000..8_000_000);
+                self.machines[node].down_until = self.now + rng.u64(500_000..8_000_000);
                 self.reboot(node)
             }
             FaultKind::DiskLoss => self.lose_disk(node),
             FaultKind::DiskFull => {
-                let at = lot.usize(0..self.machines.len());
+                let at = rng.usize(0..self.machines.len());
                 self.machines[at].disk.full_until = self.now + span;
                 Ok(())
             }
             FaultKind::DiskSlow => {
-                let at = lot.usize(0..self.machines.len());
+                let at = rng.usize(0..self.machines.len());
                 self.machines[at].disk.slow_until = self.now + span;
                 Ok(())
             }
             FaultKind::TornWrite => {
                 // Leads write most.
-                let at = self.lead_of(cluster).filter(|_| lot.bool()).map_or(node, |(at, _)| at);
-                self.machines[at].disk.tears = true;
+                let at = self.lead_of(cluster).filter(|_| rng.bool()).map_or(node, |(at, _)| at);
+                self.machines[at].disk.tear_next_write = true;
                 Ok(())
             }
             FaultKind::Pause => {
-                let at = lot.usize(0..self.machines.len());
-                self.machines[at].held_until = self.now + span;
+                let at = rng.usize(0..self.machines.len());
+                self.machines[at].paused_until = self.now + span;
                 Ok(())
             }
             FaultKind::Overload => {
@@ -116,7 +116,7 @@ impl World {
                 Ok(())
             }
             FaultKind::CutOneWay | FaultKind::CutBothWays => {
-                let (a, b) = (lot.usize(0..self.machines.len()), lot.usize(0..self.machines.len()));
+                let (a, b) = (rng.usize(0..self.machines.len()), rng.usize(0..self.machines.len()));
                 if a != b {
                     self.cut(&[a], &[b], span);
                     if kind == FaultKind::CutBothWays {
@@ -126,7 +126,7 @@ impl World {
                 Ok(())
             }
             FaultKind::Isolate => {
-                self.cut_off(&[lot.usize(0..self.machines.len())], span);
+                self.cut_off(&[rng.usize(0..self.machines.len())], span);
                 Ok(())
             }
             FaultKind::CutCluster => {
@@ -135,19 +135,19 @@ impl World {
                 Ok(())
             }
             FaultKind::Partition => {
-                let inside: Vec<usize> = (0..self.machines.len()).filter(|_| lot.bool()).collect();
+                let inside: Vec<usize> = (0..self.machines.len()).filter(|_| rng.bool()).collect();
                 self.cut_off(&inside, span);
                 Ok(())
             }
             FaultKind::Flap => {
                 let inside: Vec<usize> = self.nodes_of(cluster).collect();
-                self.flap(&inside, lot);
+                self.flap(&inside, rng);
                 Ok(())
             }
             FaultKind::Echo => {
                 // The lag exceeds a reservation's lifetime, so that attempts closed in the meantime are
                 // requested again.
-                let lag = lot.u64(1_500_000..10_000_000);
+                let lag = rng.u64(1_500_000..10_000_000);
                 for at in self.nodes_of(cluster) {
                     self.machines[at].echo = (self.now + span, lag);
                 }
@@ -155,16 +155,16 @@ impl World {
             }
             FaultKind::Loss => {
                 // Up to a third of all packets. A later fault may replace this rate.
-                self.net.loss = lot.u32(50_000..MILLION / 3);
+                self.net.loss = rng.u32(50_000..MILLION / 3);
                 Ok(())
             }
             FaultKind::HubCrash if self.scenario.fleet.hubs > 0 => {
-                let hub = lot.usize(0..self.scenario.fleet.hubs);
-                self.crash_for(hub, lot.u64(200_000..15_000_000))
+                let hub = rng.usize(0..self.scenario.fleet.hubs);
+                self.crash_for(hub, rng.u64(200_000..15_000_000))
             }
             FaultKind::HubCrash => Ok(()),
             FaultKind::RollingRestart => {
-                let pause = lot.u64(200_000..3_000_000);
+                let pause = rng.u64(200_000..3_000_000);
                 for (index, machine) in self.nodes_of(cluster).enumerate() {
                     let act = Act::Crash { machine, for_s: 0.3 };
                     self.after(pause * index as u64, Event::Act(Box::new(act)));
@@ -172,19 +172,19 @@ impl World {
                 Ok(())
             }
             FaultKind::MassFailure => {
-                let percent = lot.f64() * 80.0;
-                self.fail_nodes(percent, Some(span), lot)
+                let percent = rng.f64() * 80.0;
+                self.fail_nodes(percent, Some(span), rng)
             }
             FaultKind::ForeignUse => {
                 let Some(part) = &mut self.machines[node].node else { return Ok(()) };
-                let used = lot.u64(0..4) * 100;
+                let used = rng.u64(0..4) * 100;
                 part.foreign = Resources::new(MilliCpu(used), Bytes(used));
                 let (capacity, foreign) = (part.capacity.clone(), part.foreign.clone());
                 self.feed_ledger(node, LedgerInput::Capacity { capacity, foreign })
             }
             FaultKind::Liar => {
                 if let Some(part) = &mut self.machines[node].node {
-                    part.lies = true;
+                    part.inflates_capacity = true;
                 }
                 Ok(())
             }
@@ -194,7 +194,9 @@ impl World {
     /// Drops all traffic from the machines `from` to the machines `to` for `span`.
     fn cut(&mut self, from: &[usize], to: &[usize], span: u64) {
         let count = self.machines.len();
-        let cut = self.net.cut(Side::of(count, from.iter().copied()), Side::of(count, to.iter().copied()));
+        let cut = self
+            .net
+            .cut(MachineSet::of(count, from.iter().copied()), MachineSet::of(count, to.iter().copied()));
         self.log.line(self.now, format_args!("cut {cut} from {from:?} to {to:?}"));
         self.after(span, Event::Heal { cut });
         self.watch_cut_links();
@@ -207,19 +209,19 @@ impl World {
         self.cut(&outside, inside, span);
     }
 
-    fn flap(&mut self, inside: &[usize], lot: &mut fastrand::Rng) {
+    fn flap(&mut self, inside: &[usize], rng: &mut fastrand::Rng) {
         let first = self.machines[inside[0]].cluster().unwrap_or(0);
         let mut wait = 0;
-        for _ in 0..lot.u32(2..8) {
+        for _ in 0..rng.u32(2..8) {
             if self.now + wait >= self.faults_end {
                 return;
             }
-            let span = lot.u64(100_000..3_000_000);
+            let span = rng.u64(100_000..3_000_000);
             #[allow(clippy::cast_precision_loss)]
             let for_s = span as f64 / 1e6;
             let act = Act::CutClusters { clusters: vec![first], for_s };
             self.after(wait, Event::Act(Box::new(act)));
-            wait += span + lot.u64(100_000..3_000_000);
+            wait += span + rng.u64(100_000..3_000_000);
         }
     }
 
@@ -228,14 +230,14 @@ impl World {
         &mut self,
         percent: f64,
         span: Option<u64>,
-        lot: &mut fastrand::Rng,
+        rng: &mut fastrand::Rng,
     ) -> Result<(), Violation> {
         let hubs = self.scenario.fleet.hubs;
         let mut nodes: Vec<usize> = (hubs..self.machines.len()).collect();
-        lot.shuffle(&mut nodes);
+        rng.shuffle(&mut nodes);
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
         let many = (nodes.len() as f64 * percent / 100.0).round() as usize;
-        let until = span.map_or(FOR_GOOD, |span| self.now + span);
+        let until = span.map_or(FOREVER, |span| self.now + span);
         for at in nodes.into_iter().take(many) {
             self.machines[at].down_until = until;
             self.reboot(at)?;
@@ -265,7 +267,7 @@ impl World {
         machine.disk.ledger.clear();
         machine.disk.election.clear();
         if let Some(node) = &mut machine.node {
-            node.told.clear();
+            node.reported_commits.clear();
         }
         Ok(())
     }
@@ -278,11 +280,13 @@ impl World {
         let known: Vec<_> = self
             .nodes_of(cluster)
             .filter_map(|at| {
-                Written::read(&self.machines[at].disk.election.records).ok().map(|written| (at, written))
+                RecoveredJournal::read(&self.machines[at].disk.election.records)
+                    .ok()
+                    .map(|written| (at, written))
             })
             .collect();
         let voting = known.iter().filter_map(|(at, written)| {
-            let voter = Voter { member: self.machines[*at].id(), incarnation: written.life? };
+            let voter = Voter { member: self.machines[*at].id(), incarnation: written.incarnation? };
             let electorate = written.electorate.as_ref()?;
             electorate.contains(voter).then_some((*at, electorate))
         });
@@ -310,39 +314,39 @@ impl World {
             .map(|process| process.workload.replica.clone())
             .collect();
         self.oracles.single.excused.extend(held);
-        self.tell_homes(|home, now, out| {
+        self.command_all_homes(|home, now, out| {
             home.cluster_lost(now, &name, out);
         })?;
         self.log.line(self.now, format_args!("operator says {name} is lost"));
         Ok(())
     }
 
-    pub(crate) fn set_upkeep(&mut self, at: usize, upkeep: Upkeep) -> Result<(), Violation> {
+    pub(crate) fn set_maintenance(&mut self, at: usize, upkeep: Maintenance) -> Result<(), Violation> {
         let Some(node) = &mut self.machines[at].node else { return Ok(()) };
-        node.drained |= upkeep == Upkeep::Draining;
-        self.counts.drains += u64::from(upkeep != Upkeep::Open);
-        self.feed_ledger(at, LedgerInput::Upkeep(upkeep))
+        node.drained |= upkeep == Maintenance::Draining;
+        self.counts.drains += u64::from(upkeep != Maintenance::Open);
+        self.feed_ledger(at, LedgerInput::Maintenance(upkeep))
     }
 
     pub(crate) fn set_cluster_drained(&mut self, cluster: usize, drained: bool) -> Result<(), Violation> {
         let name = self.clusters[cluster].clone();
-        self.tell_homes(|home, now, out| {
+        self.command_all_homes(|home, now, out| {
             home.drain_cluster(now, &name, drained, out);
         })
     }
 
     /// Applies an operator's command to every running home.
-    fn tell_homes(
+    fn command_all_homes(
         &mut self,
-        mut word: impl FnMut(&mut Home, BootTime, &mut Vec<HomeOutput>),
+        mut command: impl FnMut(&mut Home, BootTime, &mut Vec<HomeOutput>),
     ) -> Result<(), Violation> {
         for at in 0..self.machines.len() {
             let now = self.read_clock(at);
             let process = self.machines[at].process.as_mut();
             let Some(home) = process.and_then(|process| process.home.as_mut()) else { continue };
             let mut out = Vec::new();
-            word(home, now, &mut out);
-            self.carry_home(at, out)?;
+            command(home, now, &mut out);
+            self.execute_home_outputs(at, out)?;
         }
         Ok(())
     }
@@ -351,24 +355,24 @@ impl World {
     pub(crate) fn end_faults(&mut self) -> Result<(), Violation> {
         self.log.line(self.now, format_args!("faults end"));
         self.series.timeline.push((super::series::seconds(self.now), "faults end".to_owned()));
-        self.stormy = false;
-        self.net.clear_up();
+        self.faults_active = false;
+        self.net.end_faults();
         for at in 0..self.machines.len() {
             let machine = &mut self.machines[at];
-            machine.held_until = machine.held_until.min(self.now);
+            machine.paused_until = machine.paused_until.min(self.now);
             (machine.slow_until, machine.echo) = (0, (0, 0));
-            (machine.disk.full_until, machine.disk.slow_until, machine.disk.tears) = (0, 0, false);
-            if machine.process.is_none() && machine.down_until < FOR_GOOD {
+            (machine.disk.full_until, machine.disk.slow_until, machine.disk.tear_next_write) = (0, 0, false);
+            if machine.process.is_none() && machine.down_until < FOREVER {
                 machine.down_until = 0;
                 let life = machine.life;
                 let span = self.rng.u64(0..2_000_000);
                 self.after(span, Event::Start { at, life });
             }
             if let Some(node) = &mut self.machines[at].node {
-                node.lies = false;
+                node.inflates_capacity = false;
             }
             if self.machines[at].node.is_some() {
-                self.set_upkeep(at, Upkeep::Open)?;
+                self.set_maintenance(at, Maintenance::Open)?;
             }
         }
         for cluster in 0..self.clusters.len() {

@@ -12,14 +12,14 @@ pub(crate) struct Alarm {
 impl Alarm {
     /// Sets the deadline to `when` unless it is already earlier. Returns the time of a new event to queue, if
     /// one is needed.
-    pub(crate) fn by(&mut self, when: u64) -> Option<u64> {
+    pub(crate) fn set_no_later_than(&mut self, when: u64) -> Option<u64> {
         let when = self.due.map_or(when, |due| due.min(when));
-        self.at(when)
+        self.set(when)
     }
 
     /// Sets the deadline to `when`, replacing the previous one. Returns the time of a new event to queue, if
     /// one is needed.
-    pub(crate) fn at(&mut self, when: u64) -> Option<u64> {
+    pub(crate) fn set(&mut self, when: u64) -> Option<u64> {
         self.due = Some(when);
         if self.pending.last().is_some_and(|next| *next <= when) {
             return None;
@@ -35,14 +35,14 @@ impl Alarm {
 
     /// Handles one of the alarm's events. Returns `true` if the deadline is reached, and the time of a new
     /// event to queue, if any.
-    pub(crate) fn fires(&mut self, now: u64) -> (bool, Option<u64>) {
+    pub(crate) fn on_event(&mut self, now: u64) -> (bool, Option<u64>) {
         self.pending.pop();
         match self.due {
             Some(due) if due <= now => {
                 self.due = None;
                 (true, None)
             }
-            Some(due) => (false, self.at(due)),
+            Some(due) => (false, self.set(due)),
             None => (false, None),
         }
     }
@@ -55,22 +55,22 @@ mod tests {
     #[test]
     fn alarm_that_is_put_off_rings_once_at_its_last_time_with_two_events() {
         let mut alarm = Alarm::default();
-        assert_eq!(alarm.at(100), Some(100));
-        assert_eq!(alarm.at(150), None);
-        assert_eq!(alarm.by(170), None);
-        assert_eq!(alarm.fires(100), (false, Some(150)));
-        assert_eq!(alarm.fires(150), (true, None));
+        assert_eq!(alarm.set(100), Some(100));
+        assert_eq!(alarm.set(150), None);
+        assert_eq!(alarm.set_no_later_than(170), None);
+        assert_eq!(alarm.on_event(100), (false, Some(150)));
+        assert_eq!(alarm.on_event(150), (true, None));
         assert_eq!(alarm.due(), None);
     }
 
     #[test]
     fn alarm_that_is_brought_forward_rings_then_and_again_when_asked() {
         let mut alarm = Alarm::default();
-        assert_eq!(alarm.at(100), Some(100));
-        assert_eq!(alarm.by(40), Some(40));
-        assert_eq!(alarm.fires(40), (true, None));
-        assert_eq!(alarm.at(130), None, "the event at 100 finds it");
-        assert_eq!(alarm.fires(100), (false, Some(130)));
-        assert_eq!(alarm.fires(130), (true, None));
+        assert_eq!(alarm.set(100), Some(100));
+        assert_eq!(alarm.set_no_later_than(40), Some(40));
+        assert_eq!(alarm.on_event(40), (true, None));
+        assert_eq!(alarm.set(130), None, "the event at 100 finds it");
+        assert_eq!(alarm.on_event(100), (false, Some(130)));
+        assert_eq!(alarm.on_event(130), (true, None));
     }
 }

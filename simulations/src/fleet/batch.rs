@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::Mutex;
 
 use super::counts::Counts;
-use super::kpis::Figure;
-use super::run::{Failure, Playing, Settled, run};
+use super::kpis::KpiResult;
+use super::run::{Convergence, Failure, SimulationOptions, run};
 use super::scenario::Scenario;
 use crate::engine::log::fold;
 use crate::engine::seeds::run_all;
@@ -20,25 +20,25 @@ pub struct Batch {
     /// Simulated time, in seconds.
     pub played_s: f64,
     /// Times from the end of faults until lasting convergence, in seconds.
-    pub settled: Settled<Times>,
+    pub settled: Convergence<Times>,
     /// The seed that took longest to converge.
     pub slowest: u64,
     /// Most copies moved by one cluster within a second.
     pub moves_most: u64,
     /// The scenario's KPIs, each with the sorted values of all runs.
-    pub kpis: Vec<(Figure, Vec<f64>)>,
+    pub kpis: Vec<(KpiResult, Vec<f64>)>,
 }
 
 impl Batch {
     /// Adds the convergence times of a run.
-    pub fn take_settled(&mut self, settled: &Settled<f64>) {
-        self.settled.members.take(settled.members);
-        self.settled.workloads.take(settled.workloads);
-        self.settled.all.take(settled.all);
+    pub fn add_convergence_times(&mut self, settled: &Convergence<f64>) {
+        self.settled.members.insert(settled.members);
+        self.settled.workloads.insert(settled.workloads);
+        self.settled.all.insert(settled.all);
     }
 
     /// Adds the KPI values of a run.
-    pub fn take_kpis(&mut self, figures: &[Figure]) {
+    pub fn add_kpis(&mut self, figures: &[KpiResult]) {
         if self.kpis.is_empty() {
             self.kpis = figures.iter().map(|figure| (figure.clone(), Vec::new())).collect();
         }
@@ -55,7 +55,7 @@ pub struct Times(Vec<f64>);
 
 impl Times {
     /// Adds the time of one run.
-    pub fn take(&mut self, seconds: f64) {
+    pub fn insert(&mut self, seconds: f64) {
         self.0.insert(self.0.partition_point(|known| *known < seconds), seconds);
     }
 
@@ -87,7 +87,7 @@ pub fn run_seeds(
     scenario: &Scenario,
     seeds: Range<u64>,
     jobs: usize,
-    playing: Playing,
+    playing: SimulationOptions,
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Batch, Box<Failure>> {
     let total = Mutex::new(Progress::default());
@@ -109,8 +109,8 @@ pub fn run_seeds(
         if outcome.settled.all > slowest {
             (slowest, batch.slowest) = (outcome.settled.all, seed);
         }
-        batch.take_kpis(&outcome.kpis);
-        batch.take_settled(&outcome.settled);
+        batch.add_kpis(&outcome.kpis);
+        batch.add_convergence_times(&outcome.settled);
     }
     Ok(batch)
 }

@@ -54,7 +54,7 @@ files! {
 const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// Reads a file that a scenario refers to, from the scenario's folder or else from the built-in files.
-pub(super) fn beside(folder: Option<&Path>, file: &str) -> Result<String, String> {
+pub(super) fn read_referenced_file(folder: Option<&Path>, file: &str) -> Result<String, String> {
     let own = match folder.map(|folder| read(&folder.join(file))) {
         Some(Ok(text)) => return Ok(text),
         Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
@@ -93,7 +93,7 @@ pub fn builtin() -> impl Iterator<Item = (&'static str, String)> {
 
 /// Returns the built-in scenario with this name, if there is one.
 #[must_use]
-pub fn builtin_called(name: &str) -> Option<Result<Scenario, ScenarioError>> {
+pub fn builtin_by_name(name: &str) -> Option<Result<Scenario, ScenarioError>> {
     let (name, text) = ALL.iter().find(|(known, _)| *known == name)?;
     Some(Scenario::parse(name, text))
 }

@@ -12,30 +12,30 @@ use super::world::{Core, Event, World};
 
 /// One step in this many is replayed on a clone of its core. Cloning the lead of a large cluster is
 /// expensive, so the interval grows with the number of nodes.
-const REPLAYED: usize = 16;
+const REPLAY_INTERVAL: usize = 16;
 
 /// The extent to which a step's outputs are executed. In every variant but `Whole` the process crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum StepExtent {
     Whole,
     /// Only this many records are written, and no other output is executed.
-    Writing(usize),
+    CrashWhileWriting(usize),
     /// The batch of records is torn, and no other output is executed.
     Torn,
     /// All records are written, and only this many of the other outputs are executed.
-    Leaving(usize),
+    CrashWhileSending(usize),
 }
 
 impl World {
     /// Splits a core's outputs into records, which are written first, and the rest, and decides how far the
     /// process gets. Returns `None` if the disk is full, which fails the core.
-    pub(super) fn sort_out<R, O>(
+    pub(super) fn split_outputs<R, O>(
         &mut self,
         at: usize,
         core: Core,
         out: Vec<O>,
         sort: impl Fn(O, &mut Vec<R>, &mut Vec<O>),
-    ) -> Option<(Vec<R>, Vec<O>, Step)> {
+    ) -> Option<(Vec<R>, Vec<O>, StepExtent)> {
         let (mut records, mut others) = (Vec::new(), Vec::new());
         for output in out {
             sort(output, &mut records, &mut others);
@@ -44,38 +44,38 @@ impl World {
             return None;
         }
         let step = self.draw_step(at, records.len(), others.len());
-        if let Step::Writing(some) = step {
+        if let StepExtent::CrashWhileWriting(some) = step {
             records.truncate(some);
             others.clear();
         }
         Some((records, others, step))
     }
 
-    fn draw_step(&mut self, at: usize, records: usize, others: usize) -> Step {
-        if records > 0 && std::mem::take(&mut self.machines[at].disk.tears) {
-            return Step::Torn;
+    fn draw_step(&mut self, at: usize, records: usize, others: usize) -> StepExtent {
+        if records > 0 && std::mem::take(&mut self.machines[at].disk.tear_next_write) {
+            return StepExtent::Torn;
         }
         let rate = self.scenario.faults.crash_amid_per_million;
-        if !self.stormy || records + others == 0 || rate == 0 || self.rng.u32(0..MILLION) >= rate {
-            return Step::Whole;
+        if !self.faults_active || records + others == 0 || rate == 0 || self.rng.u32(0..MILLION) >= rate {
+            return StepExtent::Whole;
         }
         self.counts.crashes_amid_outputs += 1;
         if records > 0 && self.rng.bool() {
-            Step::Writing(self.rng.usize(0..records))
+            StepExtent::CrashWhileWriting(self.rng.usize(0..records))
         } else {
-            Step::Leaving(self.rng.usize(0..=others))
+            StepExtent::CrashWhileSending(self.rng.usize(0..=others))
         }
     }
 
     /// Picks a random element. Draws no random number if there is only one.
-    fn any_of<'a, T>(&mut self, several: &'a [T]) -> Option<&'a T> {
+    fn pick_random<'a, T>(&mut self, several: &'a [T]) -> Option<&'a T> {
         let at = if several.len() > 1 { self.rng.usize(0..several.len()) } else { 0 };
         several.get(at)
     }
 
-    pub(crate) fn picks_replay(&mut self) -> bool {
+    pub(crate) fn should_replay(&mut self) -> bool {
         let nodes = self.scenario.fleet.nodes;
-        self.rng.usize(0..REPLAYED.max(nodes * nodes / 4)) == 0
+        self.rng.usize(0..REPLAY_INTERVAL.max(nodes * nodes / 4)) == 0
     }
 
     /// Returns `true` if the disk accepts writes. Otherwise fails the core, which is restarted later.
@@ -100,20 +100,20 @@ impl World {
         };
         if known {
             let span = self.rng.u64(100_000..1_500_000);
-            self.after(span, Event::Revive { at, life, core });
+            self.after(span, Event::RestartCore { at, life, core });
             self.note(at, format_args!("{core:?} fails"));
         }
     }
 
     /// Schedules a core's next tick for a time on its machine's clock, unless an earlier tick is scheduled.
-    pub(super) fn plan(
+    pub(super) fn schedule_tick(
         &mut self,
         at: usize,
         next: BootTime,
         tick: impl Fn(&mut Ticks) -> &mut Option<u64>,
         event: impl FnOnce(u64) -> Event,
     ) {
-        let when = self.when(at, next).max(self.now + 1_000);
+        let when = self.true_time_of(at, next).max(self.now + 1_000);
         let life = self.machines[at].life;
         let Some(process) = &mut self.machines[at].process else { return };
         let tick = tick(&mut process.ticks);

@@ -1,8 +1,9 @@
 //! Simulated slow disks, and journal batches torn by a crash.
 //!
-//! As in production a core stands still while its records are synced: what depends on them leaves afterwards, and what
-//! arrives meanwhile is heard then. Everything else of its process goes on. What is left of a batch that was being written
-//! when its process died is for the journal's own reader to say ([`codeco_protocol::journal`]).
+//! As in production, a core is blocked while its records are synced. Outputs that depend on the records are
+//! executed afterwards, and inputs are queued until then. The rest of the process keeps running. After a
+//! crash during a write, the real journal reader ([`codeco_protocol::journal`]) decides which records
+//! survive.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -14,7 +15,7 @@ use codeco_placement::ledger::{LedgerInput, LedgerOutput};
 use codeco_protocol::journal as format;
 use codeco_protocol::wire::WireMessage;
 
-use super::cores::Step;
+use super::cores::StepExtent;
 use super::machine::Journal;
 use super::world::{Core, Event, World};
 use crate::engine::invariant::{Invariant, Violation, check};
@@ -26,21 +27,21 @@ const BATCH: usize = 1_024;
 
 /// The inputs and outputs of one core that wait for its records to be synced.
 #[derive(Debug)]
-pub(crate) struct Waiting<I, O> {
+pub(crate) struct SyncQueue<I, O> {
     until: Option<u64>,
     inputs: VecDeque<I>,
     outputs: Vec<O>,
 }
 
-impl<I, O> Default for Waiting<I, O> {
+impl<I, O> Default for SyncQueue<I, O> {
     fn default() -> Self {
         Self { until: None, inputs: VecDeque::new(), outputs: Vec::new() }
     }
 }
 
-impl<I, O> Waiting<I, O> {
+impl<I, O> SyncQueue<I, O> {
     /// Returns the input if the core can handle it now; otherwise queues it.
-    pub(crate) fn take(&mut self, input: I) -> Option<I> {
+    pub(crate) fn pass_or_queue(&mut self, input: I) -> Option<I> {
         if self.until.is_none() {
             return Some(input);
         }
@@ -48,35 +49,35 @@ impl<I, O> Waiting<I, O> {
         None
     }
 
-    pub(crate) fn say_later(&mut self, outputs: Vec<O>) {
+    pub(crate) fn defer_outputs(&mut self, outputs: Vec<O>) {
         self.outputs.extend(outputs);
     }
 
-    pub(crate) fn is_on(&self) -> bool {
+    pub(crate) fn is_syncing(&self) -> bool {
         self.until.is_some()
     }
 
     /// Returns the deferred outputs if the sync has ended.
-    fn ended(&mut self, now: u64) -> Option<Vec<O>> {
+    fn finish_sync(&mut self, now: u64) -> Option<Vec<O>> {
         self.until.take_if(|until| *until <= now)?;
         Some(std::mem::take(&mut self.outputs))
     }
 
     /// Returns the next queued input, unless another sync is in progress.
     fn next(&mut self) -> Option<I> {
-        if self.is_on() { None } else { self.inputs.pop_front() }
+        if self.is_syncing() { None } else { self.inputs.pop_front() }
     }
 }
 
 /// The sync queues of all cores of a process.
 #[derive(Debug, Default)]
-pub(crate) struct Syncing {
-    pub(crate) ledger: Waiting<LedgerInput, LedgerOutput>,
-    pub(crate) elector: Waiting<ElectorInput, ElectorOutput>,
-    pub(crate) home: Waiting<HomeInput, HomeOutput>,
+pub(crate) struct SyncQueues {
+    pub(crate) ledger: SyncQueue<LedgerInput, LedgerOutput>,
+    pub(crate) elector: SyncQueue<ElectorInput, ElectorOutput>,
+    pub(crate) home: SyncQueue<HomeInput, HomeOutput>,
 }
 
-impl Syncing {
+impl SyncQueues {
     fn until(&mut self, core: Core) -> &mut Option<u64> {
         match core {
             Core::Ledger => &mut self.ledger.until,
@@ -88,78 +89,78 @@ impl Syncing {
     /// Drops the queued inputs and outputs of a failed core.
     pub(crate) fn forget(&mut self, core: Core) {
         match core {
-            Core::Ledger => self.ledger = Waiting::default(),
-            Core::Elector => self.elector = Waiting::default(),
-            Core::Home => self.home = Waiting::default(),
+            Core::Ledger => self.ledger = SyncQueue::default(),
+            Core::Elector => self.elector = SyncQueue::default(),
+            Core::Home => self.home = SyncQueue::default(),
         }
     }
 }
 
 /// The result of syncing the records of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Written {
+pub(crate) enum SyncOutcome {
     Synced,
     /// The sync is in progress; dependent outputs must wait.
-    Later,
+    Pending,
     /// The process crashes while writing the records.
     Torn,
 }
 
 impl World {
     /// Syncs the records that a core wrote in a step. `wrote` is true if there are any.
-    pub(crate) fn sync(&mut self, at: usize, core: Core, step: Step, news: bool) -> Written {
+    pub(crate) fn sync(&mut self, at: usize, core: Core, step: StepExtent, wrote: bool) -> SyncOutcome {
         let (now, life) = (self.now, self.machines[at].life);
-        if step == Step::Torn {
-            self.machines[at].disk.of(core).begin();
-            return Written::Torn;
+        if step == StepExtent::Torn {
+            self.machines[at].disk.journal_of(core).begin_write();
+            return SyncOutcome::Torn;
         }
-        let slow = news && step == Step::Whole && self.machines[at].disk.slow_until > now;
-        let Some(process) = &mut self.machines[at].process else { return Written::Synced };
+        let slow = wrote && step == StepExtent::Whole && self.machines[at].disk.slow_until > now;
+        let Some(process) = &mut self.machines[at].process else { return SyncOutcome::Synced };
         let until = process.syncing.until(core);
         if until.is_some() {
-            return Written::Later;
+            return SyncOutcome::Pending;
         }
         if !slow {
-            self.machines[at].disk.of(core).sync();
-            return Written::Synced;
+            self.machines[at].disk.journal_of(core).sync();
+            return SyncOutcome::Synced;
         }
         let when = now + self.rng.u64(SLOW_SYNC);
         *until = Some(when);
-        self.machines[at].disk.of(core).begin();
+        self.machines[at].disk.journal_of(core).begin_write();
         self.counts.slow_syncs += 1;
         self.queue.push(when, Event::Synced { at, life, core });
-        Written::Later
+        SyncOutcome::Pending
     }
 
     /// Completes a slow sync: executes the core's deferred outputs, then feeds it the queued inputs.
-    pub(crate) fn synced(&mut self, at: usize, core: Core) -> Result<(), Violation> {
+    pub(crate) fn on_synced(&mut self, at: usize, core: Core) -> Result<(), Violation> {
         let now = self.now;
         let machine = &mut self.machines[at];
         let Some(process) = &mut machine.process else { return Ok(()) };
         // The core was blocked, so it gets the same grace period as a paused process.
-        machine.held_until = machine.held_until.max(now);
+        machine.paused_until = machine.paused_until.max(now);
         match core {
             Core::Ledger => {
-                let Some(outputs) = process.syncing.ledger.ended(now) else { return Ok(()) };
+                let Some(outputs) = process.syncing.ledger.finish_sync(now) else { return Ok(()) };
                 machine.disk.ledger.sync();
-                self.ledger_says(at, outputs, Step::Whole, false)?;
-                while let Some(input) = self.next_heard(at, |syncing| syncing.ledger.next()) {
+                self.finish_ledger_step(at, outputs, StepExtent::Whole, false)?;
+                while let Some(input) = self.next_queued_input(at, |syncing| syncing.ledger.next()) {
                     self.feed_ledger(at, input)?;
                 }
             }
             Core::Elector => {
-                let Some(outputs) = process.syncing.elector.ended(now) else { return Ok(()) };
+                let Some(outputs) = process.syncing.elector.finish_sync(now) else { return Ok(()) };
                 machine.disk.election.sync();
-                self.elector_says(at, outputs, Step::Whole, false)?;
-                while let Some(input) = self.next_heard(at, |syncing| syncing.elector.next()) {
+                self.finish_elector_step(at, outputs, StepExtent::Whole, false)?;
+                while let Some(input) = self.next_queued_input(at, |syncing| syncing.elector.next()) {
                     self.feed_elector(at, input)?;
                 }
             }
             Core::Home => {
-                let Some(outputs) = process.syncing.home.ended(now) else { return Ok(()) };
+                let Some(outputs) = process.syncing.home.finish_sync(now) else { return Ok(()) };
                 machine.disk.home.sync();
-                self.home_says(at, outputs, Step::Whole)?;
-                while let Some(input) = self.next_heard(at, |syncing| syncing.home.next()) {
+                self.finish_home_step(at, outputs, StepExtent::Whole)?;
+                while let Some(input) = self.next_queued_input(at, |syncing| syncing.home.next()) {
                     self.feed_home(at, input)?;
                 }
             }
@@ -167,7 +168,11 @@ impl World {
         Ok(())
     }
 
-    fn next_heard<I>(&mut self, at: usize, next: impl FnOnce(&mut Syncing) -> Option<I>) -> Option<I> {
+    fn next_queued_input<I>(
+        &mut self,
+        at: usize,
+        next: impl FnOnce(&mut SyncQueues) -> Option<I>,
+    ) -> Option<I> {
         let input = next(&mut self.machines[at].process.as_mut()?.syncing);
         self.counts.heard_after_sync += u64::from(input.is_some());
         input
@@ -175,15 +180,15 @@ impl World {
 }
 
 /// A journal, independent of its record type.
-pub(crate) trait Synced {
+pub(crate) trait AnyJournal {
     /// Marks the unsynced records as being written.
-    fn begin(&mut self);
+    fn begin_write(&mut self);
     fn sync(&mut self);
 }
 
-impl<R> Synced for Journal<R> {
-    fn begin(&mut self) {
-        self.amid = true;
+impl<R> AnyJournal for Journal<R> {
+    fn begin_write(&mut self) {
+        self.writing = true;
     }
 
     fn sync(&mut self) {
@@ -192,7 +197,7 @@ impl<R> Synced for Journal<R> {
 }
 
 impl super::machine::Disk {
-    fn of(&mut self, core: Core) -> &mut dyn Synced {
+    fn journal_of(&mut self, core: Core) -> &mut dyn AnyJournal {
         match core {
             Core::Ledger => &mut self.ledger,
             Core::Elector => &mut self.election,
@@ -210,7 +215,7 @@ impl super::machine::Disk {
 
 impl<R: WireMessage + Clone + PartialEq + Debug> Journal<R> {
     fn crash(&mut self, rng: &mut fastrand::Rng) -> Result<bool, Violation> {
-        let amid = std::mem::take(&mut self.amid) && self.synced < self.records.len();
+        let amid = std::mem::take(&mut self.writing) && self.synced < self.records.len();
         if amid {
             let (bytes, whole) = self.torn(rng).map_err(|error| Violation::of(Invariant::Journal, error))?;
             let read = format::read::<R>(Path::new("journal"), &bytes);

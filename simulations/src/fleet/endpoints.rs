@@ -12,32 +12,32 @@ use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 
 /// Delay before retrying a manifest that was not accepted.
-const AGAIN: u64 = 1_000_000;
+const RETRY_DELAY: u64 = 1_000_000;
 /// Base of the uids of applications from manifests, which distinguishes them from generated ones.
-const UIDS: u32 = 0xb000_0000;
+const UID_BASE: u32 = 0xb000_0000;
 
 /// The location of an application's user.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Whereabouts {
+pub(crate) struct UserLocation {
     pub(crate) stop: usize,
     /// Time of arrival; `None` at the initial stop.
     pub(crate) since: Option<u64>,
 }
 
 /// User locations, by application and instance.
-pub(crate) type Endpoints = BTreeMap<(usize, usize), Whereabouts>;
+pub(crate) type Endpoints = BTreeMap<(usize, usize), UserLocation>;
 
 /// Returns the uid of one instance (`copy`) of a scenario's application.
 pub(crate) fn uid_of(app: usize, copy: usize) -> AppUid {
-    let number = u32::try_from(app * 1_000 + copy).unwrap_or(u32::MAX - UIDS);
-    AppUid(u128::from(UIDS + number) << 96)
+    let number = u32::try_from(app * 1_000 + copy).unwrap_or(u32::MAX - UID_BASE);
+    AppUid(u128::from(UID_BASE + number) << 96)
 }
 
 impl World {
     /// Moves a user to a stop and applies the manifest for it.
-    pub(crate) fn hand_over(&mut self, app: usize, copy: usize, stop: usize) -> Result<(), Violation> {
+    pub(crate) fn move_user(&mut self, app: usize, copy: usize, stop: usize) -> Result<(), Violation> {
         self.counts.hand_overs += 1;
-        self.endpoints.insert((app, copy), Whereabouts { stop, since: Some(self.now) });
+        self.endpoints.insert((app, copy), UserLocation { stop, since: Some(self.now) });
         self.log.line(self.now, format_args!("the user of {app}-{copy} is at stop {stop}"));
         self.apply_manifest(app, copy)
     }
@@ -45,7 +45,7 @@ impl World {
     /// Applies a user's manifest with the selectors of the current stop.
     pub(crate) fn apply_manifest(&mut self, app: usize, copy: usize) -> Result<(), Violation> {
         let Some(shape) = self.scenario.apps.get(app) else { return Ok(()) };
-        let first = Whereabouts { stop: shape.first_stop(copy), since: None };
+        let first = UserLocation { stop: shape.first_stop(copy), since: None };
         let stop = self.endpoints.entry((app, copy)).or_insert(first).stop;
         let at = match shape.home {
             // If shrinking removed that cluster, use the last one.
@@ -63,9 +63,9 @@ impl World {
         let applied = home.map(|home| home.apply(now, wall, spec, &mut out));
         self.note(at, format_args!("user applies {}: {applied:?}", manifest.metadata.name));
         if !matches!(applied, Some(Ok(_))) {
-            self.after(AGAIN, Event::Act(Box::new(Act::Apply { app, copy })));
+            self.after(RETRY_DELAY, Event::Act(Box::new(Act::Apply { app, copy })));
             return Ok(());
         }
-        self.carry_home(at, out)
+        self.execute_home_outputs(at, out)
     }
 }

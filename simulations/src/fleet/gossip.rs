@@ -1,12 +1,12 @@
 //! Gossip between simulated processes over their connections.
 
-use codeco_membership::spread::talk::{Known as _, Outgoing};
-use codeco_membership::{MembershipInput, Parting, StateError};
+use codeco_membership::spread::sender::{GossipSource as _, Outgoing};
+use codeco_membership::{DisconnectReason, MembershipInput, StateError};
 use codeco_protocol::gossip::{Fact, FactKey, GossipMessage};
 use codeco_protocol::ids::Identity;
 
-use super::links::LOOK_AFTER;
-use super::planted::Planted;
+use super::links::RECONCILE_DELAY;
+use super::planted::PlantedDefect;
 use super::process::Link;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
@@ -16,52 +16,54 @@ const RESEND: (u64, u64) = (60_000, 1_000_000);
 
 impl World {
     /// Wakes the gossip sender of every connection of a process.
-    pub(crate) fn poke(&mut self, at: usize) {
-        self.poke_some(at, |_| true);
+    pub(crate) fn wake_gossip(&mut self, at: usize) {
+        self.wake_gossip_where(at, |_| true);
     }
 
-    fn poke_some(&mut self, at: usize, concerns: impl Fn(&Link) -> bool) {
+    fn wake_gossip_where(&mut self, at: usize, concerns: impl Fn(&Link) -> bool) {
         let Some(process) = &self.machines[at].process else { return };
         let when = self.now + 20_000;
-        let late = |link: &Link| link.talks.due().is_none_or(|at| at > when) && concerns(link);
+        let late = |link: &Link| link.send_alarm.due().is_none_or(|at| at > when) && concerns(link);
         let peers: Vec<usize> =
             process.links.iter().filter(|(_, link)| late(link)).map(|(peer, _)| *peer).collect();
         for peer in peers {
-            self.talk_at(at, peer, when);
+            self.schedule_gossip_at(at, peer, when);
         }
     }
 
-    fn talk_at(&mut self, at: usize, peer: usize, when: u64) {
+    fn schedule_gossip_at(&mut self, at: usize, peer: usize, when: u64) {
         let Some(process) = &mut self.machines[at].process else { return };
         let Some(link) = process.links.get_mut(&peer) else { return };
-        if let Some(when) = link.talks.by(when) {
+        if let Some(when) = link.send_alarm.set_no_later_than(when) {
             let link = link.id;
-            self.queue.push(when, Event::Talk { at, peer, link });
+            self.queue.push(when, Event::SendGossip { at, peer, link });
         }
     }
 
-    pub(super) fn plan_talk(&mut self, at: usize, peer: usize) {
+    pub(super) fn schedule_gossip(&mut self, at: usize, peer: usize) {
         let Some(process) = &self.machines[at].process else { return };
         let Some(link) = process.links.get(&peer) else { return };
-        let when = self.when(at, link.talk.next()).max(self.now);
-        self.talk_at(at, peer, when);
+        let when = self.true_time_of(at, link.sender.next_deadline()).max(self.now);
+        self.schedule_gossip_at(at, peer, when);
     }
 
-    pub(crate) fn talk(&mut self, at: usize, peer: usize, link: u64) {
+    pub(crate) fn send_gossip(&mut self, at: usize, peer: usize, link: u64) {
         let (now, clock) = (self.now, self.read_clock(at));
         let Some(process) = &mut self.machines[at].process else { return };
         let Some(line) = process.links.get_mut(&peer).filter(|line| line.id == link) else { return };
-        match line.talks.fires(now) {
+        match line.send_alarm.on_event(now) {
             (true, _) => {}
             (false, again) => {
-                again.into_iter().for_each(|when| self.queue.push(when, Event::Talk { at, peer, link }));
+                again
+                    .into_iter()
+                    .for_each(|when| self.queue.push(when, Event::SendGossip { at, peer, link }));
                 return;
             }
         }
-        let words = line.talk.say(clock, &mut process.knowledge).unwrap_or_default();
+        let words = line.sender.poll_messages(clock, &mut process.knowledge).unwrap_or_default();
         for word in words {
-            self.sizes.gossip(&mut self.sent[at], &word);
-            let span = self.net.stream(at, peer, &mut self.rng);
+            self.traffic.gossip(&mut self.sent[at], &word);
+            let span = self.net.stream_delay(at, peer, &mut self.rng);
             let arrives = now + span;
             let Some(line) = self.machines[at].process.as_mut().and_then(|p| p.links.get_mut(&peer)) else {
                 return;
@@ -72,11 +74,11 @@ impl World {
         }
         // Wait at least a millisecond before the next send: everything pending has just been sent.
         let Some(line) = self.machines[at].process.as_ref().and_then(|p| p.links.get(&peer)) else { return };
-        let when = self.when(at, line.talk.next()).max(self.now + 1_000);
-        self.talk_at(at, peer, when);
+        let when = self.true_time_of(at, line.sender.next_deadline()).max(self.now + 1_000);
+        self.schedule_gossip_at(at, peer, when);
     }
 
-    pub(crate) fn heard(
+    pub(crate) fn receive_gossip(
         &mut self,
         to: usize,
         from: usize,
@@ -104,8 +106,11 @@ impl World {
         line.resend = 0;
         let clock = self.read_clock(to);
         let Some(process) = &mut self.machines[to].process else { return Ok(()) };
-        let (known, relayed, roster) =
-            (process.knowledge.known, process.knowledge.relayed.last(), process.knowledge.roster.last());
+        let (known, relayed, roster) = (
+            process.knowledge.change_count,
+            process.knowledge.relayed.last(),
+            process.knowledge.roster.last(),
+        );
         let sender = self.machines[from].identity.clone();
         let Some(process) = &mut self.machines[to].process else { return Ok(()) };
         let mut again = false;
@@ -116,7 +121,7 @@ impl World {
                 let (owner, life) = (sealed.owner.id, sealed.delta.incarnation);
                 let before = process.knowledge.mark(owner).unwrap_or_default();
                 told = Some((owner, before, (owner == sender.id).then_some(life)));
-                if self.planted == Some(Planted::MergeIgnoresTheIncarnation) {
+                if self.planted == Some(PlantedDefect::MergeIgnoresTheIncarnation) {
                     process.knowledge.confuse_lives(sealed);
                 }
                 Some(sealed.owner.clone())
@@ -125,35 +130,35 @@ impl World {
         };
         match message {
             GossipMessage::Sealed(sealed) if sealed.owner == sender => {
-                match process.knowledge.learn(clock, sealed, true) {
+                match process.knowledge.apply_delta(clock, sealed, true) {
                     // `Old` is a delta of an earlier life: a later life of the member is already known
                     // through relays.
                     Ok(()) | Err(StateError::Old { .. }) => {}
                     Err(error) => {
                         self.counts.gossip_refused += 1;
                         self.note(to, format_args!("closes the connection to {}: {error}", sender.id));
-                        return self.close(to, from, Parting::Unneeded);
+                        return self.close(to, from, DisconnectReason::Unneeded);
                     }
                 }
             }
             GossipMessage::Sealed(sealed) => {
                 if sealed.owner != process.knowledge.own {
-                    let answer = process.knowledge.hear_relayed(clock, sealed);
+                    let answer = process.knowledge.handle_relayed(clock, sealed);
                     if let Some(line) = process.links.get_mut(&from) {
                         again = matches!(answer, Outgoing::Ask(..));
-                        line.talk.take(clock, answer, &process.knowledge);
+                        line.sender.handle(clock, answer, &process.knowledge);
                     }
                 }
             }
             GossipMessage::Have(marks) => {
                 if let Some(line) = process.links.get_mut(&from) {
-                    line.talk.take(clock, Outgoing::PeerAsks(marks), &process.knowledge);
+                    line.sender.handle(clock, Outgoing::PeerAsks(marks), &process.knowledge);
                     again = true;
                 }
             }
             GossipMessage::Offer(marks) => {
                 if let Some(line) = process.links.get_mut(&from) {
-                    line.talk.take(clock, Outgoing::PeerOffers(marks), &process.knowledge);
+                    line.sender.handle(clock, Outgoing::PeerOffers(marks), &process.knowledge);
                     again = true;
                 }
             }
@@ -164,67 +169,68 @@ impl World {
                 }
             }
             GossipMessage::Hints(hints) => {
-                process.knowledge.take_foreign(&hints);
+                process.knowledge.add_foreign_hints(&hints);
                 let own = self.machines[to].identity.clone();
                 if sender.is_hub() || sender.cluster() == own.cluster() {
                     for hint in hints {
                         if hint.identity.cluster() == own.cluster() && hint.identity != own {
                             self.machines[to].disk.peers.insert(hint.identity.id);
-                            self.feed_ring(to, MembershipInput::Known(hint.identity))?;
+                            self.feed_ring(to, MembershipInput::Discovered(hint.identity))?;
                         }
                     }
                 }
             }
             GossipMessage::Point(point) => {
-                if let (Some(eye), Some(point)) = (&mut process.eye, point.checked()) {
+                if let (Some(eye), Some(point)) = (&mut process.network_monitor, point.checked()) {
                     eye.points.insert(sender.id, point);
                 }
             }
             GossipMessage::State(_) | GossipMessage::Relay { .. } => {}
         }
         if let Some((owner, before, life)) = told {
-            self.check_heard(to, owner, before, life)?;
+            self.check_received_facts(to, owner, before, life)?;
         }
         if again {
-            self.talk_at(to, from, self.now + 1_000);
+            self.schedule_gossip_at(to, from, self.now + 1_000);
         }
         let Some(process) = &self.machines[to].process else { return Ok(()) };
         let knowledge = &process.knowledge;
         let (news, moved) = (knowledge.relayed.last() != relayed, knowledge.roster.last() != roster);
         if news || moved {
             // A member's address concerns only its own cluster; a lead's address concerns every peer.
-            let leads = |owner: &Identity| knowledge.views.speakers().any(|view| view.identity == *owner);
+            let leads =
+                |owner: &Identity| knowledge.views.cluster_publishers().any(|view| view.identity == *owner);
             let to_all = owner.as_ref().is_none_or(leads);
             let cluster = owner.as_ref().and_then(Identity::cluster).cloned();
-            self.poke_some(to, |link| {
-                (news && link.talk.follows_others())
+            self.wake_gossip_where(to, |link| {
+                (news && link.sender.wakes_on_view_change())
                     || (moved && (to_all || link.identity.cluster() == cluster.as_ref()))
             });
         }
-        if self.machines[to].process.as_ref().is_some_and(|process| process.knowledge.known != known) {
-            self.look_at(to, self.now + LOOK_AFTER);
+        if self.machines[to].process.as_ref().is_some_and(|process| process.knowledge.change_count != known) {
+            self.schedule_reconcile(to, self.now + RECONCILE_DELAY);
         }
         Ok(())
     }
 
     /// Releases the process's pending facts to its peers.
-    pub(crate) fn tell(&mut self, at: usize) {
+    pub(crate) fn flush_facts(&mut self, at: usize) {
         let Some(process) = &mut self.machines[at].process else { return };
-        if process.knowledge.tell_now() {
-            self.poke(at);
+        if process.knowledge.flush_facts() {
+            self.wake_gossip(at);
         }
     }
 
     /// Schedules the paced flush of newly published facts.
-    pub(crate) fn plan_tell(&mut self, at: usize) {
+    pub(crate) fn schedule_flush(&mut self, at: usize) {
         let life = self.machines[at].life;
         let Some(process) = &self.machines[at].process else { return };
-        let Some(when) = process.knowledge.tell_at else { return };
-        let when = self.when(at, codeco_protocol::units::BootTime(when));
+        let Some(when) = process.knowledge.flush_at else { return };
+        let when = self.true_time_of(at, codeco_protocol::units::BootTime(when));
         let Some(process) = &mut self.machines[at].process else { return };
-        if process.ticks.tell.is_none_or(|known| when < known) {
-            process.ticks.tell = Some(when);
-            self.queue.push(when, Event::Tell { at, life });
+        if process.ticks.flush.is_none_or(|known| when < known) {
+            process.ticks.flush = Some(when);
+            self.queue.push(when, Event::FlushFacts { at, life });
         }
     }
 
@@ -233,7 +239,7 @@ impl World {
         let Some(process) = &mut self.machines[at].process else { return };
         let fact = Fact::Member(Box::new(process.fact.clone()));
         if process.knowledge.publish_fact(now, &FactKey::Member, fact) {
-            self.plan_tell(at);
+            self.schedule_flush(at);
         }
     }
 
@@ -245,6 +251,6 @@ impl World {
         here.knowledge.mark(self.machines[owner].id()).unwrap_or_default().incarnation
             != there.knowledge.own_mark().incarnation
             || here.knowledge.mark(self.machines[owner].id()).unwrap_or_default().version
-                < there.knowledge.version()
+                < there.knowledge.flushed_version()
     }
 }

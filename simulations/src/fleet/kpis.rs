@@ -1,5 +1,5 @@
-//! Measures the KPIs of a use case over a run. Every [`LOOK`] it samples the copies that really run and the
-//! delays between them, independently of the members' views.
+//! Measures the KPIs of a use case over a run. Every [`SAMPLE_INTERVAL`] it samples the copies that really
+//! run and the delays between them, independently of the members' views.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use codeco_protocol::demands::REGION_LABEL;
 use codeco_protocol::ids::{AppUid, ServiceName};
 use codeco_protocol::units::Micros;
 
-use super::endpoints::{Whereabouts, uid_of};
+use super::endpoints::{UserLocation, uid_of};
 use super::machine::NodePart;
 use super::scenario::{KpiShape, Measure, Stop};
 use super::series::seconds;
@@ -17,11 +17,11 @@ use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::runtime::State;
 
 /// Sampling interval in microseconds, which limits the precision of all time KPIs.
-const LOOK: u64 = 50_000;
+const SAMPLE_INTERVAL: u64 = 50_000;
 
 /// The value of a KPI at the end of a run.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Figure {
+pub struct KpiResult {
     /// Description of the KPI.
     pub about: String,
     /// The value.
@@ -34,12 +34,12 @@ pub struct Figure {
 
 /// Accumulated samples of one KPI for one application instance.
 #[derive(Debug, Default)]
-struct Seen {
-    looks: u64,
+struct KpiSamples {
+    total: u64,
     /// Number of samples in which the condition held.
-    well: u64,
+    good: u64,
     /// Start of the current period in which the condition does not hold.
-    ill_since: Option<u64>,
+    bad_since: Option<u64>,
     /// The longest such period, or the largest value, depending on the KPI.
     most: f64,
     /// All values, for percentile KPIs.
@@ -49,35 +49,35 @@ struct Seen {
 }
 
 /// The machines with a ready replica, by service.
-type Ready = BTreeMap<(AppUid, ServiceName), Vec<usize>>;
+type ReadyReplicas = BTreeMap<(AppUid, ServiceName), Vec<usize>>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct KpiMonitor {
     apps: BTreeMap<(usize, usize), ResolvedApp>,
     /// Applications that have been fully running at some time.
     complete: BTreeSet<(usize, usize)>,
-    seen: BTreeMap<(usize, usize), Seen>,
+    samples: BTreeMap<(usize, usize), KpiSamples>,
 }
 
 impl World {
     /// Starts sampling if the scenario has KPIs.
-    pub(crate) fn begin_to_watch(&mut self) {
+    pub(crate) fn start_kpi_sampling(&mut self) {
         if self.scenario.kpis.is_empty() {
             return;
         }
         for (app, shape) in self.scenario.apps.iter().enumerate() {
             for copy in 0..shape.copies {
                 let manifest = shape.manifest(copy, 0).ok().and_then(|manifest| manifest.resolve(1).ok());
-                self.watch.apps.extend(manifest.map(|manifest| ((app, copy), manifest)));
+                self.kpi_monitor.apps.extend(manifest.map(|manifest| ((app, copy), manifest)));
             }
         }
-        self.after(LOOK, Event::Watch);
+        self.after(SAMPLE_INTERVAL, Event::SampleKpis);
     }
 
     /// Takes one sample of all KPIs and schedules the next.
-    pub(crate) fn look_at_kpis(&mut self) {
-        self.after(LOOK, Event::Watch);
-        let mut ready = Ready::new();
+    pub(crate) fn sample_kpis(&mut self) {
+        self.after(SAMPLE_INTERVAL, Event::SampleKpis);
+        let mut ready = ReadyReplicas::new();
         for (at, _, node) in self.nodes() {
             let serving = node.runtime.processes().filter(|p| p.state == State::Ready && !p.stopping);
             for process in serving {
@@ -85,7 +85,7 @@ impl World {
                 ready.entry((replica.app, replica.service.clone())).or_default().push(at);
             }
         }
-        let mut watch = std::mem::take(&mut self.watch);
+        let mut watch = std::mem::take(&mut self.kpi_monitor);
         for ((app, copy), resolved) in &watch.apps {
             let uid = uid_of(*app, *copy);
             let all = resolved.services.iter().all(|service| {
@@ -99,20 +99,20 @@ impl World {
                 continue;
             }
             for (number, kpi) in self.scenario.kpis.iter().enumerate().filter(|(_, kpi)| kpi.app == app + 1) {
-                let seen = watch.seen.entry((number, *copy)).or_default();
-                self.look_for(kpi, (*app, *copy), resolved, &ready, seen);
+                let seen = watch.samples.entry((number, *copy)).or_default();
+                self.sample_kpi(kpi, (*app, *copy), resolved, &ready, seen);
             }
         }
-        self.watch = watch;
+        self.kpi_monitor = watch;
     }
 
-    fn look_for(
+    fn sample_kpi(
         &self,
         kpi: &KpiShape,
         (app, copy): (usize, usize),
         resolved: &ResolvedApp,
-        ready: &Ready,
-        seen: &mut Seen,
+        ready: &ReadyReplicas,
+        seen: &mut KpiSamples,
     ) {
         let uid = uid_of(app, copy);
         let there = |service: &str| {
@@ -120,7 +120,7 @@ impl World {
             let places = known.and_then(|known| ready.get(&(uid, known.name.clone())));
             (places.map_or(&[][..], Vec::as_slice), known.map_or(0, |known| known.replicas as usize))
         };
-        seen.looks += 1;
+        seen.total += 1;
         match &kpi.measure {
             Measure::Serving { service, replicas } | Measure::Interruption { service, replicas } => {
                 let (places, wanted) = there(service);
@@ -137,7 +137,7 @@ impl World {
             }
             Measure::Following { .. } => {
                 let Some(route) = &self.scenario.apps[app].route else { return };
-                let Some(Whereabouts { stop, since: Some(since) }) = self.endpoints.get(&(app, copy)) else {
+                let Some(UserLocation { stop, since: Some(since) }) = self.endpoints.get(&(app, copy)) else {
                     return;
                 };
                 let stop = &route.stops[*stop];
@@ -146,7 +146,7 @@ impl World {
                 }
                 // The user moved again before the service had followed, so following took at least as long as
                 // the stay.
-                let before = seen.ill_since.replace(*since).filter(|before| before != since);
+                let before = seen.bad_since.replace(*since).filter(|before| before != since);
                 seen.values.extend(before.map(|before| seconds(since - before)));
                 let places: Vec<usize> =
                     there(&route.service).0.iter().copied().filter(|at| self.is_at(*at, stop)).collect();
@@ -157,10 +157,10 @@ impl World {
                         _ => return true,
                     };
                     let limit = channel.delay_max.map_or(f64::MAX, Micros::as_f64);
-                    self.apart_us(&places, there(other.as_str()).0) <= limit
+                    self.worst_delay_us(&places, there(other.as_str()).0) <= limit
                 });
                 if near && !places.is_empty() {
-                    seen.followed = seen.ill_since.take();
+                    seen.followed = seen.bad_since.take();
                     seen.values.push(seconds(self.now - since));
                 }
             }
@@ -195,12 +195,12 @@ impl World {
 
     /// Returns the largest one-way delay from a machine in `from` to its nearest machine in `to`, in
     /// microseconds. Infinite if either side is empty.
-    fn apart_us(&self, from: &[usize], to: &[usize]) -> f64 {
+    fn worst_delay_us(&self, from: &[usize], to: &[usize]) -> f64 {
         from.iter().map(|from| self.nearest_us(*from, to)).reduce(f64::max).unwrap_or(f64::INFINITY)
     }
 
     fn nearest_us(&self, from: usize, to: &[usize]) -> f64 {
-        to.iter().filter_map(|to| self.net.usual_delay(from, *to)).fold(f64::INFINITY, f64::min)
+        to.iter().filter_map(|to| self.net.mean_delay(from, *to)).fold(f64::INFINITY, f64::min)
     }
 
     fn is_at(&self, at: usize, stop: &Stop) -> bool {
@@ -223,13 +223,13 @@ impl World {
     ///
     /// # Errors
     /// Fails if a KPI is out of bounds or has no samples.
-    pub(crate) fn judge(&self) -> Result<Vec<Figure>, Violation> {
+    pub(crate) fn evaluate_kpis(&self) -> Result<Vec<KpiResult>, Violation> {
         let mut figures = Vec::new();
         for (number, kpi) in self.scenario.kpis.iter().enumerate() {
-            let of = || self.watch.seen.range((number, 0)..(number + 1, 0)).map(|(_, seen)| seen);
+            let of = || self.kpi_monitor.samples.range((number, 0)..(number + 1, 0)).map(|(_, seen)| seen);
             let value = if let Some(percent) = kpi.measure.percent() {
                 // A move that the service has not yet followed counts too.
-                let waiting = |seen: &Seen| seen.ill_since.map(|since| seconds(self.now - since));
+                let waiting = |seen: &KpiSamples| seen.bad_since.map(|since| seconds(self.now - since));
                 let values = of().flat_map(|seen| seen.values.iter().copied().chain(waiting(seen)));
                 quantile(values.collect(), percent)
             } else {
@@ -244,19 +244,19 @@ impl World {
             if !kpi.holds(value) {
                 return Err(wrong(format!("{value:.3} {unit}")));
             }
-            figures.push(Figure { about: kpi.about.clone(), value, unit, bound: kpi.bound() });
+            figures.push(KpiResult { about: kpi.about.clone(), value, unit, bound: kpi.bound() });
         }
         Ok(figures)
     }
 }
 
-impl Seen {
-    fn note(&mut self, now: u64, well: bool) {
-        self.well += u64::from(well);
-        if well {
-            self.most = self.most.max(self.ill_since.take().map_or(0.0, |since| seconds(now - since)));
+impl KpiSamples {
+    fn note(&mut self, now: u64, holds: bool) {
+        self.good += u64::from(holds);
+        if holds {
+            self.most = self.most.max(self.bad_since.take().map_or(0.0, |since| seconds(now - since)));
         } else {
-            self.ill_since.get_or_insert(now);
+            self.bad_since.get_or_insert(now);
         }
     }
 
@@ -265,9 +265,9 @@ impl Seen {
     #[allow(clippy::cast_precision_loss)]
     fn figure(&self, measure: &Measure, now: u64) -> Option<f64> {
         match measure {
-            Measure::Serving { .. } => Some(100.0 * self.well as f64 / self.looks.max(1) as f64),
+            Measure::Serving { .. } => Some(100.0 * self.good as f64 / self.total.max(1) as f64),
             Measure::Interruption { .. } => {
-                Some(self.most.max(self.ill_since.map_or(0.0, |since| seconds(now - since))))
+                Some(self.most.max(self.bad_since.map_or(0.0, |since| seconds(now - since))))
             }
             Measure::Delay { .. } | Measure::Following { .. } => None,
             Measure::Outside { .. } | Measure::Power => Some(self.most),

@@ -2,7 +2,7 @@
 //! crash.
 
 use codeco_membership::{MembershipInput, Ring};
-use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, Written};
+use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
 use codeco_placement::home::{Home, HomeConfig, HomeInput};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
@@ -12,7 +12,7 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
 use super::machine::machine_of;
-use super::netma::Eye;
+use super::netma::SimNetworkMonitor;
 use super::process::Process;
 use super::world::{Core, Event, World};
 use crate::engine::clock::Clock;
@@ -37,14 +37,14 @@ impl World {
         }
         self.orphan_links(at);
         let Some(process) = self.machines[at].process.take() else { return Ok(()) };
-        let leads = process.elector.as_ref().is_some_and(|elector| elector.leads(clock));
+        let leads = process.elector.as_ref().is_some_and(|elector| elector.is_leading(clock));
         self.counts.crashes += 1;
         self.counts.lead_crashes += u64::from(leads);
         self.counts.hub_crashes += u64::from(self.machines[at].node.is_none());
         self.note(at, format_args!("crashes"));
         let machine = &mut self.machines[at];
         machine.life += 1;
-        machine.held_until = 0;
+        machine.paused_until = 0;
         self.counts.torn += machine.disk.crash(&mut self.rng)?;
         self.compare_recoveries(at)?;
         let when = (self.now + span).max(self.machines[at].down_until);
@@ -93,9 +93,9 @@ impl World {
             let snapshot = revived.map(|(revived, _)| revived.snapshot()).unwrap_or_default();
             self.counts.recoveries += 1;
             let read = |journal: &[ElectionRecord]| {
-                Written::read(journal).map(|w| {
+                RecoveredJournal::read(journal).map(|w| {
                     let lead = Lead::recover(node.elector.lead.clone(), &w.records);
-                    (w.life, w.promised, w.last, w.electorate, lead)
+                    (w.incarnation, w.promised, w.last, w.electorate, lead)
                 })
             };
             let (a, b) = (read(records), read(&snapshot));
@@ -129,13 +129,16 @@ impl World {
         let machine = &self.machines[at];
         let ring = Ring::new(self.ring, machine.identity.clone(), now + 1, seed, clock);
         let mut process = Process::new(machine.identity.clone(), &machine.name, now + 1, ring);
-        process.eye =
-            self.scenario.network.measured.then(|| Eye::new(machine.identity.id, self.ring.period, clock));
+        process.network_monitor = self
+            .scenario
+            .network
+            .measured
+            .then(|| SimNetworkMonitor::new(machine.identity.id, self.ring.period, clock));
         self.machines[at].process = Some(Box::new(process));
         self.note(at, format_args!("starts"));
         self.publish_member(at);
         for core in [Core::Ledger, Core::Elector, Core::Home] {
-            self.revive(at, core)?;
+            self.start_core(at, core)?;
         }
         let life = self.machines[at].life;
         self.after(1, Event::Ring { at, life });
@@ -146,7 +149,7 @@ impl World {
         for member in &known {
             let identity = Identity { role: self.machines[at].identity.role.clone(), id: *member };
             debug_assert!(cluster.is_some());
-            self.feed_ring(at, MembershipInput::Known(identity))?;
+            self.feed_ring(at, MembershipInput::Discovered(identity))?;
         }
         let mut contacts: Vec<usize> = known.iter().map(|member| machine_of(*member)).collect();
         self.rng.shuffle(&mut contacts);
@@ -156,12 +159,12 @@ impl World {
         for hub in (0..hubs).filter(|hub| *hub != at) {
             self.dial(at, hub);
         }
-        self.look_at(at, now + 1_000);
+        self.schedule_reconcile(at, now + 1_000);
         Ok(())
     }
 
     /// Starts a core from its journal.
-    pub(crate) fn revive(&mut self, at: usize, core: Core) -> Result<(), Violation> {
+    pub(crate) fn start_core(&mut self, at: usize, core: Core) -> Result<(), Violation> {
         match core {
             Core::Ledger => self.start_ledger(at),
             Core::Elector => self.start_elector(at),
@@ -179,7 +182,7 @@ impl World {
         }
         node.ledger.first_nonce = first_nonce;
         let (ledger, out) = Ledger::recover(node.ledger.clone(), &machine.disk.ledger.records, fresh);
-        for (replica, token) in &node.told {
+        for (replica, token) in &node.reported_commits {
             let there = ledger.entries().any(|(id, entry)| {
                 id == replica
                     && matches!(entry.slot.held, Some((held, HeldPhase::Committed | HeldPhase::Stopping)) if held == *token)
@@ -199,7 +202,7 @@ impl World {
             .filter(|process| process.state == State::Ready)
             .map(|process| (process.workload.replica.clone(), process.workload.token))
             .collect();
-        self.carry_ledger(at, out, false)?;
+        self.execute_ledger_outputs(at, out, false)?;
         self.feed_ledger(at, LedgerInput::Capacity { capacity, foreign })?;
         self.feed_ledger(at, LedgerInput::Listed(running))?;
         for (replica, token) in ready {
@@ -208,8 +211,8 @@ impl World {
         if let Some(lead) = lead {
             self.feed_ledger(at, LedgerInput::LeadIs(lead))?;
         }
-        if !self.stormy {
-            self.feed_ledger(at, LedgerInput::Upkeep(codeco_placement::ledger::Upkeep::Open))?;
+        if !self.faults_active {
+            self.feed_ledger(at, LedgerInput::Maintenance(codeco_placement::ledger::Maintenance::Open))?;
         }
         Ok(())
     }
@@ -229,7 +232,7 @@ impl World {
             restored.map_err(|error| Violation::of(Invariant::Journal, format!("{error}")))?;
         process.elector = Some(elector);
         process.electorate = None;
-        self.carry_elector(at, out, false)?;
+        self.execute_elector_outputs(at, out, false)?;
         self.feed_elector(at, ElectorInput::Tick)
     }
 
@@ -263,7 +266,7 @@ impl World {
         }
         process.home = Some(home);
         self.publish_home_anew(at);
-        self.look_at(at, now + 1_000);
+        self.schedule_reconcile(at, now + 1_000);
         self.feed_home(at, HomeInput::Tick)
     }
 

@@ -1,7 +1,7 @@
 //! Connections between processes, and the membership protocol that runs over them.
 
-use codeco_membership::spread::talk::{Outgoing, Talk};
-use codeco_membership::{Liveness, MembershipInput, MembershipOutput, Parting};
+use codeco_membership::spread::sender::{GossipSender, Outgoing};
+use codeco_membership::{DisconnectReason, Liveness, MembershipInput, MembershipOutput};
 use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::Identity;
 use codeco_protocol::units::Micros;
@@ -21,7 +21,7 @@ const FIRST_RETRY: u64 = 1_000_000;
 /// Initial and maximum back-off between dials of one member.
 const DIAL_PAUSE: (u64, u64) = (100_000, 5_000_000);
 /// Delay before a process reacts to changed views, so that changes are batched.
-pub(super) const LOOK_AFTER: u64 = 50_000;
+pub(super) const RECONCILE_DELAY: u64 = 50_000;
 
 impl World {
     pub(crate) fn tick_ring(&mut self, at: usize) -> Result<(), Violation> {
@@ -29,7 +29,7 @@ impl World {
         let now = self.read_clock(at);
         let machine = &self.machines[at];
         let Some(process) = &machine.process else { return Ok(()) };
-        let (when, life) = (self.when(at, process.ring.next_tick(now)), machine.life);
+        let (when, life) = (self.true_time_of(at, process.ring.next_tick(now)), machine.life);
         self.queue.push(when.max(self.now + 1), Event::Ring { at, life });
         Ok(())
     }
@@ -40,36 +40,36 @@ impl World {
         let mut out = Vec::new();
         process.ring.handle(now, input, &mut out);
         for output in out {
-            self.carry_ring(at, output)?;
+            self.execute_ring_output(at, output)?;
         }
         Ok(())
     }
 
-    fn carry_ring(&mut self, at: usize, output: MembershipOutput) -> Result<(), Violation> {
+    fn execute_ring_output(&mut self, at: usize, output: MembershipOutput) -> Result<(), Violation> {
         match output {
             MembershipOutput::Send { to, probe } => self.send_probe(at, machine_of(to), probe),
-            MembershipOutput::Tell { to, rumor } => {
+            MembershipOutput::SendRumor { to, rumor } => {
                 let peer = machine_of(to);
                 let now = self.read_clock(at);
                 let Some(process) = &mut self.machines[at].process else { return Ok(()) };
                 if let Some(link) = process.links.get_mut(&peer) {
-                    link.talk.take(now, Outgoing::Rumor(rumor), &process.knowledge);
-                    self.plan_talk(at, peer);
+                    link.sender.handle(now, Outgoing::Rumor(rumor), &process.knowledge);
+                    self.schedule_gossip(at, peer);
                 }
             }
             MembershipOutput::Dial(member) => self.dial(at, machine_of(member.id)),
             MembershipOutput::Drop(member) => {
                 let peer = machine_of(member);
-                if !self.is_kept(at, peer) {
-                    self.close(at, peer, Parting::Unneeded)?;
+                if !self.is_pinned(at, peer) {
+                    self.close(at, peer, DisconnectReason::Unneeded)?;
                 }
             }
-            MembershipOutput::Outlived(member) => {
-                self.close(at, machine_of(member), Parting::Unneeded)?;
+            MembershipOutput::CloseStale(member) => {
+                self.close(at, machine_of(member), DisconnectReason::Unneeded)?;
             }
             MembershipOutput::Changed { liveness, .. } => {
                 self.counts.deaths += u64::from(liveness == Liveness::Dead);
-                self.touch(at);
+                self.mark_views_changed(at);
             }
             MembershipOutput::CutOff(cut_off) => {
                 self.counts.cut_offs += u64::from(cut_off);
@@ -84,7 +84,7 @@ impl World {
     }
 
     fn send_probe(&mut self, at: usize, peer: usize, probe: Probe) {
-        self.sizes.probe(&mut self.sent[at], probe);
+        self.traffic.probe(&mut self.sent[at], probe);
         let Some(process) = &self.machines[at].process else { return };
         let Some(link) = process.links.get(&peer).map(|link| link.id) else { return };
         if self.net.passes(at, peer) && !self.net.loses(&mut self.rng) {
@@ -98,7 +98,7 @@ impl World {
         process.and_then(|process| process.links.get(&peer)).is_some_and(|known| known.id == link)
     }
 
-    pub(crate) fn probed(
+    pub(crate) fn receive_probe(
         &mut self,
         to: usize,
         from: usize,
@@ -114,7 +114,7 @@ impl World {
 
     /// Returns `true` if a connection stays open regardless of the membership protocol, as those to hubs,
     /// leads and voters do.
-    pub(crate) fn is_kept(&self, at: usize, peer: usize) -> bool {
+    pub(crate) fn is_pinned(&self, at: usize, peer: usize) -> bool {
         let machine = &self.machines[at];
         let Some(process) = &machine.process else { return false };
         let other = &self.machines[peer].identity;
@@ -147,7 +147,7 @@ impl World {
     }
 
     pub(crate) fn connect(&mut self, from: usize, to: usize, life: u64) -> Result<(), Violation> {
-        if !self.lives(from, life) {
+        if !self.is_alive(from, life) {
             return Ok(());
         }
         let open =
@@ -174,7 +174,7 @@ impl World {
             (self.net.delay(from, to, &mut self.rng), self.net.delay(to, from, &mut self.rng));
         self.counts.connections += 1;
         for (at, peer) in [(from, to), (to, from)] {
-            self.sizes.handshake(&mut self.sent[at]);
+            self.traffic.handshake(&mut self.sent[at]);
             let identity = self.machines[peer].identity.clone();
             let now = self.read_clock(at);
             let same = |a: &Identity, b: &Identity| a.cluster().is_some() && a.cluster() == b.cluster();
@@ -187,8 +187,8 @@ impl World {
                 Link {
                     id: link,
                     identity: identity.clone(),
-                    talk: Talk::new(identity.clone(), passes, now),
-                    talks: Alarm::default(),
+                    sender: GossipSender::new(identity.clone(), passes, now),
+                    send_alarm: Alarm::default(),
                     session_at,
                     round_trip: Micros(there + back),
                     last_arrival: 0,
@@ -196,8 +196,8 @@ impl World {
                     resend: 0,
                 },
             );
-            self.plan_talk(at, peer);
-            self.touch(at);
+            self.schedule_gossip(at, peer);
+            self.mark_views_changed(at);
             self.measure_soon(at);
             self.feed_ring(at, MembershipInput::Connected(identity))?;
         }
@@ -214,20 +214,25 @@ impl World {
             let pause = (DIAL_PAUSE.0 << patience.failures.min(10)).min(DIAL_PAUSE.1);
             patience.next = now + pause / 2 + self.rng.u64(0..pause / 2 + 1);
             let next = patience.next;
-            self.look_at(at, next);
+            self.schedule_reconcile(at, next);
         }
         self.feed_ring(at, MembershipInput::DialFailed(id))
     }
 
     /// Closes a connection from one side and notifies the other.
-    pub(crate) fn close(&mut self, at: usize, peer: usize, parting: Parting) -> Result<(), Violation> {
+    pub(crate) fn close(
+        &mut self,
+        at: usize,
+        peer: usize,
+        parting: DisconnectReason,
+    ) -> Result<(), Violation> {
         let Some(process) = &self.machines[at].process else { return Ok(()) };
         let Some(link) = process.links.get(&peer).map(|link| link.id) else { return Ok(()) };
         if self.net.passes(at, peer) {
             let span = self.net.delay(at, peer, &mut self.rng);
             self.after(span, Event::Lost { at: peer, peer: at, link, parting });
         } else {
-            self.after(IDLE, Event::Lost { at: peer, peer: at, link, parting: Parting::Lost });
+            self.after(IDLE, Event::Lost { at: peer, peer: at, link, parting: DisconnectReason::Lost });
         }
         self.lose_link(at, peer, link, parting)
     }
@@ -237,7 +242,7 @@ impl World {
         at: usize,
         peer: usize,
         link: u64,
-        parting: Parting,
+        parting: DisconnectReason,
     ) -> Result<(), Violation> {
         if !self.has_link(at, peer, link) {
             return Ok(());
@@ -246,9 +251,9 @@ impl World {
         if let Some(process) = &mut self.machines[at].process {
             process.links.remove(&peer);
         }
-        self.touch(at);
+        self.mark_views_changed(at);
         self.measure_soon(at);
-        self.feed_ring(at, MembershipInput::Disconnected { member, parting })
+        self.feed_ring(at, MembershipInput::Disconnected { member, reason: parting })
     }
 
     /// Schedules the idle timeout at the peers of a process that has died.
@@ -256,7 +261,7 @@ impl World {
         let Some(process) = &self.machines[at].process else { return };
         let links: Vec<(usize, u64)> = process.links.iter().map(|(peer, link)| (*peer, link.id)).collect();
         for (peer, link) in links {
-            self.after(IDLE, Event::Lost { at: peer, peer: at, link, parting: Parting::Lost });
+            self.after(IDLE, Event::Lost { at: peer, peer: at, link, parting: DisconnectReason::Lost });
         }
     }
 
@@ -276,28 +281,28 @@ impl World {
         }
     }
 
-    pub(crate) fn idle(&mut self, a: usize, b: usize, link: u64) -> Result<(), Violation> {
+    pub(crate) fn check_idle(&mut self, a: usize, b: usize, link: u64) -> Result<(), Violation> {
         if !(self.net.passes(a, b) && self.net.passes(b, a)) {
-            self.lose_link(a, b, link, Parting::Lost)?;
-            self.lose_link(b, a, link, Parting::Lost)?;
+            self.lose_link(a, b, link, DisconnectReason::Lost)?;
+            self.lose_link(b, a, link, DisconnectReason::Lost)?;
         }
         Ok(())
     }
 
     /// Records that the process's knowledge of other members changed, and schedules a reconciliation.
-    pub(crate) fn touch(&mut self, at: usize) {
+    pub(crate) fn mark_views_changed(&mut self, at: usize) {
         if let Some(process) = &mut self.machines[at].process {
-            process.knowledge.known += 1;
+            process.knowledge.change_count += 1;
         }
-        self.look_at(at, self.now + LOOK_AFTER);
+        self.schedule_reconcile(at, self.now + RECONCILE_DELAY);
     }
 
-    pub(crate) fn look_at(&mut self, at: usize, when: u64) {
+    pub(crate) fn schedule_reconcile(&mut self, at: usize, when: u64) {
         let life = self.machines[at].life;
         let Some(process) = &mut self.machines[at].process else { return };
-        if process.ticks.look.is_none_or(|known| when < known) {
-            process.ticks.look = Some(when);
-            self.queue.push(when, Event::Look { at, life });
+        if process.ticks.reconcile.is_none_or(|known| when < known) {
+            process.ticks.reconcile = Some(when);
+            self.queue.push(when, Event::Reconcile { at, life });
         }
     }
 }

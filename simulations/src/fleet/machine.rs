@@ -11,7 +11,7 @@ use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::MilliWatts;
 
 use super::process::Process;
-use super::scenario::Declared;
+use super::scenario::DeclaredNodeOptions;
 use crate::engine::clock::Clock;
 use crate::engine::runtime::Runtime;
 
@@ -19,7 +19,7 @@ use crate::engine::runtime::Runtime;
 pub(crate) const COMPACT_AT: usize = 2_048;
 
 /// A `down_until` value that marks a machine as permanently down.
-pub(crate) const FOR_GOOD: u64 = u64::MAX / 8;
+pub(crate) const FOREVER: u64 = u64::MAX / 8;
 
 /// A journal on a disk.
 #[derive(Debug, Clone)]
@@ -28,21 +28,21 @@ pub(crate) struct Journal<R> {
     /// Number of records that are certain to survive a crash.
     pub(crate) synced: usize,
     /// True while the unsynced records are being written.
-    pub(crate) amid: bool,
+    pub(crate) writing: bool,
     /// Length at which the journal is replaced by a snapshot.
     pub(crate) compact_at: usize,
 }
 
 impl<R> Default for Journal<R> {
     fn default() -> Self {
-        Self { records: Vec::new(), synced: 0, amid: false, compact_at: COMPACT_AT }
+        Self { records: Vec::new(), synced: 0, writing: false, compact_at: COMPACT_AT }
     }
 }
 
 impl<R> Journal<R> {
     pub(crate) fn sync(&mut self) {
         self.synced = self.records.len();
-        self.amid = false;
+        self.writing = false;
     }
 
     pub(crate) fn replace(&mut self, snapshot: Vec<R>) {
@@ -80,7 +80,7 @@ pub(crate) struct Disk {
     /// Syncs are slow until this time.
     pub(crate) slow_until: u64,
     /// True if the process will crash while writing its next batch.
-    pub(crate) tears: bool,
+    pub(crate) tear_next_write: bool,
 }
 
 /// The node-specific part of a machine. A hub has none.
@@ -94,17 +94,17 @@ pub(crate) struct NodePart {
     pub(crate) capacity: Resources,
     pub(crate) foreign: Resources,
     /// True if the node reports more capacity than it has.
-    pub(crate) lies: bool,
+    pub(crate) inflates_capacity: bool,
     /// True if an operator has ever drained the node.
     pub(crate) drained: bool,
     pub(crate) runtime: Runtime,
     /// Copies for which the node sent `Committed` and has not journalled `Closed` since.
-    pub(crate) told: BTreeSet<(ReplicaId, Token)>,
+    pub(crate) reported_commits: BTreeSet<(ReplicaId, Token)>,
 }
 
 impl NodePart {
     /// Overrides the randomly drawn properties with those that the scenario declares.
-    pub(crate) fn declare(&mut self, declared: Declared, power_w: Option<(u64, u64)>) {
+    pub(crate) fn declare(&mut self, declared: DeclaredNodeOptions, power_w: Option<(u64, u64)>) {
         self.cluster_labels = declared.cluster_labels;
         self.elector.lead.uplink = declared.uplink;
         self.ledger.labels.extend(declared.labels);
@@ -128,7 +128,7 @@ pub(crate) struct Machine {
     pub(crate) node: Option<NodePart>,
     pub(crate) process: Option<Box<Process>>,
     /// The process is paused until this time.
-    pub(crate) held_until: u64,
+    pub(crate) paused_until: u64,
     /// The machine is overloaded until this time.
     pub(crate) slow_until: u64,
     /// End time and lag of the `Echo` fault, during which every batch to this machine is delivered a second
@@ -144,7 +144,7 @@ pub(crate) struct Machine {
 impl Machine {
     /// Returns `true` if the machine is permanently down.
     pub(crate) fn is_gone(&self) -> bool {
-        self.process.is_none() && self.down_until >= FOR_GOOD
+        self.process.is_none() && self.down_until >= FOREVER
     }
 
     pub(crate) fn id(&self) -> MemberId {

@@ -1,9 +1,9 @@
 //! Simulates whole fleets in one thread: hubs, leads and agents with their production cores, in virtual time,
 //! from one seed.
 //!
-//! Each simulated process runs membership ([`codeco_protocol::gossip::Ring`]), the state maps with a gossip
-//! sender for each connection ([`codeco_actors::fabric::talk::Talk`]), a ledger, an elector with its lead,
-//! and a home. The simulator provides connections, disks, clocks, runtimes, guards and users.
+//! Each simulated process runs membership ([`codeco_membership::Ring`]), the state maps with a gossip
+//! sender for each connection ([`codeco_membership::spread::sender::GossipSender`]), a ledger, an elector
+//! with its lead, and a home. The simulator provides connections, disks, clocks, runtimes, guards and users.
 //!
 //! | file | purpose |
 //! |---|---|
@@ -30,6 +30,7 @@ mod acts;
 mod alarm;
 mod batch;
 mod builtin;
+mod control;
 mod cores;
 mod counts;
 mod disks;
@@ -37,23 +38,22 @@ mod endpoints;
 mod gossip;
 pub(crate) mod invariants;
 mod kpis;
-mod letters;
 mod lifecycle;
 mod links;
-mod looking;
 mod machine;
 mod net;
 mod netma;
-mod pace;
 mod planted;
 mod process;
 mod profile;
+mod reconcile;
 mod report;
 mod roster;
 mod run;
 mod scenario;
 mod series;
 mod shrink;
+mod speed;
 mod topology;
 mod traffic;
 mod users;
@@ -61,18 +61,18 @@ mod workloads;
 mod world;
 
 pub use batch::{Batch, Progress, Times, run_seeds};
-pub use builtin::{builtin, builtin_called};
+pub use builtin::{builtin, builtin_by_name};
 pub use counts::{Counts, FaultCounts};
-pub use kpis::Figure;
-pub use pace::{Pace, Span, pace};
-pub use planted::Planted;
-pub use profile::Share;
+pub use kpis::KpiResult;
+pub use planted::PlantedDefect;
+pub use profile::EventCost;
 pub use report::report;
-pub use run::{Failure, Outcome, Playing, Settled, plan, run, run_plan};
+pub use run::{Convergence, Failure, Outcome, SimulationOptions, plan, run, run_plan};
 pub use scenario::{
-    Act, AppShape, At, ClusterShape, FaultKind, KpiShape, Measure, Profile, Route, Scenario, ScenarioError,
-    Stop,
+    Act, AppShape, ClusterShape, FaultKind, KpiShape, Measure, Profile, Route, Scenario, ScenarioError, Stop,
+    TimedAct,
 };
 pub use series::Sample;
-pub use shrink::{Shrunk, shrink, written_out};
+pub use shrink::{ShrinkResult, shrink, with_explicit_acts};
+pub use speed::{Span, SpeedReport, measure_speed};
 pub use topology::{Topology, TopologyError, Town};

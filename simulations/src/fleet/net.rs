@@ -4,9 +4,9 @@ use super::scenario::NetShape;
 
 /// A set of machines.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Side(Vec<u64>);
+pub(crate) struct MachineSet(Vec<u64>);
 
-impl Side {
+impl MachineSet {
     pub(crate) fn of(machines: usize, members: impl IntoIterator<Item = usize>) -> Self {
         let mut bits = vec![0; machines.div_ceil(64)];
         for at in members {
@@ -24,8 +24,8 @@ impl Side {
 #[derive(Debug, Clone)]
 struct Cut {
     id: u64,
-    from: Side,
-    to: Side,
+    from: MachineSet,
+    to: MachineSet,
 }
 
 #[derive(Debug)]
@@ -68,12 +68,12 @@ impl Net {
     }
 
     /// Heals all cuts and resets loss, repeats and delays to their base rates.
-    pub(crate) fn clear_up(&mut self) {
+    pub(crate) fn end_faults(&mut self) {
         self.cuts.clear();
         (self.loss, self.repeat, self.hold_up) = (self.shape.loss_per_million, 0, 0);
     }
 
-    pub(crate) fn cut(&mut self, from: Side, to: Side) -> u64 {
+    pub(crate) fn cut(&mut self, from: MachineSet, to: MachineSet) -> u64 {
         self.next_cut += 1;
         self.cuts.push(Cut { id: self.next_cut, from, to });
         self.next_cut
@@ -98,7 +98,7 @@ impl Net {
 
     /// Returns the mean one-way delay in microseconds; `None` across a cut.
     #[allow(clippy::cast_precision_loss)]
-    pub(crate) fn usual_delay(&self, from: usize, to: usize) -> Option<f64> {
+    pub(crate) fn mean_delay(&self, from: usize, to: usize) -> Option<f64> {
         let (a, b) = (self.sites[from] as usize, self.sites[to] as usize);
         let (least, most) = self.shape.delay_us;
         let within = if from == to { 0.0 } else { (least + most) as f64 / 2.0 };
@@ -117,7 +117,7 @@ impl Net {
     }
 
     /// Draws the delay of stream data, which is resent until it arrives.
-    pub(crate) fn stream(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> u64 {
+    pub(crate) fn stream_delay(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> u64 {
         let (mut span, mut again) = (self.delay(from, to, rng), RESEND);
         while self.loses(rng) {
             span += again;
@@ -128,8 +128,8 @@ impl Net {
 
     /// Draws the delay of a batch of control messages, which may also be held up. Returns `None` if the batch
     /// times out.
-    pub(crate) fn letter(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> Option<u64> {
-        let mut span = self.stream(from, to, rng);
+    pub(crate) fn batch_delay(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> Option<u64> {
+        let mut span = self.stream_delay(from, to, rng);
         if span > CALL_TIMEOUT {
             return None;
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codeco_membership::network::{Netma, Seen};
+use codeco_membership::network::{Netma, PeerSample};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
@@ -19,28 +19,28 @@ use crate::engine::invariant::Violation;
 
 /// Sampling intervals: the minimum, used after a connection opens or closes, and the regular one. As in
 /// `codeco_actors::netma`.
-const LOOK: (u64, u64) = (250_000, 1_000_000);
+const SAMPLE_INTERVALS: (u64, u64) = (250_000, 1_000_000);
 /// Largest UDP payload of every path.
 const MTU: u16 = 1_452;
 
 /// The network measurement state of one process.
 #[derive(Debug)]
-pub(crate) struct Eye {
+pub(crate) struct SimNetworkMonitor {
     core: Netma,
     /// The network coordinates that other members have announced.
     pub(crate) points: BTreeMap<MemberId, Coordinate>,
     /// Round-trip times that probes have measured since the last sample.
     echoes: BTreeMap<MemberId, Micros>,
     paths: BTreeMap<usize, PathSample>,
-    looked: u64,
+    sampled_at: u64,
 }
 
-impl Eye {
-    pub(crate) fn new(member: MemberId, pace: Micros, now: BootTime) -> Self {
+impl SimNetworkMonitor {
+    pub(crate) fn new(member: MemberId, period: Micros, now: BootTime) -> Self {
         let mut core = Netma::new(u64::try_from(member.0 >> 96).unwrap_or(0), now);
-        core.set_pace(pace);
+        core.set_pace(period);
         let (points, echoes, paths) = Default::default();
-        Self { core, points, echoes, paths, looked: 0 }
+        Self { core, points, echoes, paths, sampled_at: 0 }
     }
 
     /// Simulates a connection's transport statistics: one packet per sample, acknowledged if both directions
@@ -85,11 +85,11 @@ impl World {
         let clock = self.read_clock(at);
         let (net, rng) = (&self.net, &mut self.rng);
         let Some(process) = &mut self.machines[at].process else { return Ok(()) };
-        let Some(eye) = &mut process.eye else { return Ok(()) };
-        let nothing = Seen { path: None, believed: None, point: None, echo: None };
-        let mut seen: BTreeMap<MemberId, Seen> = BTreeMap::new();
+        let Some(eye) = &mut process.network_monitor else { return Ok(()) };
+        let nothing = PeerSample { path: None, liveness: None, point: None, echo: None };
+        let mut seen: BTreeMap<MemberId, PeerSample> = BTreeMap::new();
         for (identity, liveness) in process.ring.members() {
-            seen.insert(identity.id, Seen { believed: Some(liveness), ..nothing });
+            seen.insert(identity.id, PeerSample { liveness: Some(liveness), ..nothing });
         }
         eye.paths.retain(|peer, _| process.links.contains_key(peer));
         for (peer, link) in &process.links {
@@ -100,8 +100,8 @@ impl World {
             seen.point = eye.points.get(member).copied();
             seen.echo = eye.echoes.remove(member);
         }
-        let told = eye.core.look(clock, &seen);
-        eye.looked = self.now;
+        let told = eye.core.update(clock, &seen);
+        eye.sampled_at = self.now;
         for member in told.probe {
             if let Some(round_trip) = net.round_trip(at, machine_of(member), rng) {
                 eye.echoes.insert(member, Micros(round_trip));
@@ -109,20 +109,20 @@ impl World {
         }
         if let Some(point) = told.coordinate {
             process.knowledge.point = Some(point);
-            self.poke(at);
+            self.wake_gossip(at);
             self.feed_ledger(at, LedgerInput::Coordinate(point))?;
         }
         if let Some(round_trips) = told.round_trips {
             self.feed_ledger(at, LedgerInput::RoundTrips(round_trips))?;
         }
-        self.measure_at(at, self.now + LOOK.1);
+        self.measure_at(at, self.now + SAMPLE_INTERVALS.1);
         Ok(())
     }
 
     /// Schedules an early sample after a connection has opened or closed.
     pub(crate) fn measure_soon(&mut self, at: usize) {
-        let eye = self.machines[at].process.as_ref().and_then(|process| process.eye.as_ref());
-        if let Some(when) = eye.map(|eye| eye.looked + LOOK.0) {
+        let eye = self.machines[at].process.as_ref().and_then(|process| process.network_monitor.as_ref());
+        if let Some(when) = eye.map(|eye| eye.sampled_at + SAMPLE_INTERVALS.0) {
             self.measure_at(at, when.max(self.now));
         }
     }

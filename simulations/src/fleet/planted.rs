@@ -5,12 +5,12 @@ use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, LedgerRecord, RuntimeFact};
 use codeco_protocol::gossip::SealedDelta;
 use codeco_protocol::ids::MemberId;
-use codeco_protocol::messages::{ClosedReason, ControlMessage, NodeFacts, Told};
+use codeco_protocol::messages::{ClosedReason, ControlMessage, NodeFacts, ReportOrder};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::Micros;
 use serde::{Deserialize, Serialize};
 
-use super::process::Knowledge;
+use super::process::SimGossipState;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 use crate::engine::runtime::State;
@@ -18,7 +18,7 @@ use crate::engine::runtime::State;
 /// A planted defect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Planted {
+pub enum PlantedDefect {
     /// A ledger's records are not synced before the outputs that depend on them are executed.
     LedgerForgetsToSync,
     /// A new lead does not wait until each node has reported or has been waited out.
@@ -35,7 +35,7 @@ pub enum Planted {
     BrakeIsOff,
 }
 
-impl Planted {
+impl PlantedDefect {
     /// All defects.
     pub const ALL: [Self; 7] = [
         Self::LedgerForgetsToSync,
@@ -52,18 +52,18 @@ impl World {
     /// Plants `LeadSkipsTheWait`: feeds a new lead forged messages from each node, saying that its copies
     /// have stopped and it holds nothing.
     pub(crate) fn skip_the_wait(&mut self, at: usize, term: Term) -> Result<(), Violation> {
-        if self.planted != Some(Planted::LeadSkipsTheWait) {
+        if self.planted != Some(PlantedDefect::LeadSkipsTheWait) {
             return Ok(());
         }
         let Some(elector) = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref())
         else {
             return Ok(());
         };
-        let members: Vec<(MemberId, NodeFacts, Told)> = elector
+        let members: Vec<(MemberId, NodeFacts, ReportOrder)> = elector
             .lead()
             .members()
             .filter(|(_, member)| member.reported.is_none())
-            .filter_map(|(node, member)| Some((node, member.facts.clone()?, member.told)))
+            .filter_map(|(node, member)| Some((node, member.facts.clone()?, member.order)))
             .collect();
         let copies = elector
             .lead()
@@ -77,7 +77,7 @@ impl World {
                     ControlMessage::Closed { replica, token: p.token, reason: ClosedReason::Stopped, free };
                 self.feed_elector(at, ElectorInput::Message { from, message })?;
             }
-            let message = ControlMessage::Report { term, facts, held: Vec::new(), told };
+            let message = ControlMessage::Report { term, facts, held: Vec::new(), order: told };
             self.feed_elector(at, ElectorInput::Message { from, message })?;
         }
         Ok(())
@@ -87,16 +87,18 @@ impl World {
     /// treats a later order as new.
     pub(crate) fn forget_closed(&mut self, at: usize, order: &ControlMessage) {
         let ControlMessage::Reserve { replica, token, ttl, .. } = order else { return };
-        if self.planted != Some(Planted::ClosedIsForgotten) {
+        if self.planted != Some(PlantedDefect::ClosedIsForgotten) {
             return;
         }
         let now = self.read_clock(at);
         let machine = &mut self.machines[at];
         let (Some(process), Some(node)) = (&mut machine.process, &mut machine.node) else { return };
-        let (Some(ledger), false) = (&mut process.ledger, process.syncing.ledger.is_on()) else { return };
+        let (Some(ledger), false) = (&mut process.ledger, process.syncing.ledger.is_syncing()) else {
+            return;
+        };
         let slot = ledger.entries().find(|(id, _)| *id == replica).map(|(_, entry)| entry.slot);
         let Some(closed) = slot.filter(|slot| slot.held.is_none() && slot.is_closed(*token)) else { return };
-        let since = closed.closed.and_then(|closed| self.oracles.closed.since(at, replica, closed));
+        let since = closed.closed.and_then(|closed| self.oracles.closed.closed_at(at, replica, closed));
         if since.is_none_or(|since| self.now < since + ttl.0) {
             return;
         }
@@ -135,7 +137,7 @@ impl World {
 
     /// Plants `LeaseFromReceipt`: extends the guard's lease to a full duration from now.
     pub(crate) fn lease_from_receipt(&mut self, at: usize, duration: Micros) {
-        if self.planted == Some(Planted::LeaseFromReceipt) {
+        if self.planted == Some(PlantedDefect::LeaseFromReceipt) {
             let until = self.read_clock(at) + duration;
             self.extend_lease(at, until);
         }
@@ -144,7 +146,7 @@ impl World {
     /// Plants `ReconnectDropsUnlisted`: a lead that reconnects to a hub gives up the mandates of applications
     /// that the hub does not list.
     pub(crate) fn drop_unlisted(&mut self, at: usize, hub: usize) -> Result<(), Violation> {
-        if self.planted != Some(Planted::ReconnectDropsUnlisted) || self.machines[hub].node.is_some() {
+        if self.planted != Some(PlantedDefect::ReconnectDropsUnlisted) || self.machines[hub].node.is_some() {
             return Ok(());
         }
         let listed = self.machines[hub].process.as_ref().and_then(|process| process.home.as_ref());
@@ -154,7 +156,7 @@ impl World {
         else {
             return Ok(());
         };
-        let Some(lead) = elector.in_office() else { return Ok(()) };
+        let Some(lead) = elector.elected_lead() else { return Ok(()) };
         let recalls: Vec<_> = lead
             .mandates()
             .filter(|(replica, _)| !listed.contains(&replica.app))
@@ -171,7 +173,7 @@ impl World {
 
     /// Plants `BrakeIsOff`: releases a brake as soon as it engages.
     pub(crate) fn take_the_brake_off(&mut self, at: usize) {
-        if self.planted == Some(Planted::BrakeIsOff) {
+        if self.planted == Some(PlantedDefect::BrakeIsOff) {
             let life = self.machines[at].life;
             self.after(1, Event::Unbrake { at, life });
         }
@@ -186,12 +188,12 @@ impl World {
         let mut out = Vec::new();
         // An elector that no longer leads has no brake, so the error is ignored.
         let _ = elector.command(now, &mut out, codeco_placement::lead::Lead::release_brake);
-        self.carry_elector(at, out, false)?;
+        self.execute_elector_outputs(at, out, false)?;
         self.feed_elector(at, ElectorInput::Tick)
     }
 }
 
-impl Knowledge {
+impl SimGossipState {
     /// Plants `MergeIgnoresTheIncarnation`. A full map with a higher version replaces the known one, whatever
     /// its life. Any other delta is treated as belonging to the known life.
     pub(crate) fn confuse_lives(&mut self, sealed: &mut SealedDelta) {

@@ -5,27 +5,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use codeco_membership::spread::lazy_push::MapRequests;
 use codeco_membership::spread::maps;
-use codeco_membership::spread::maps::{Changes, concerns_all, is_behind};
+use codeco_membership::spread::maps::{MapChangeLog, concerns_all, is_behind};
 use codeco_membership::spread::pacing::Pacing;
-use codeco_membership::spread::passing::Asking;
-use codeco_membership::spread::talk::{Known, Outgoing, Talk};
+use codeco_membership::spread::sender::{GossipSender, GossipSource, Outgoing};
 use codeco_membership::{Liveness, OwnState, Ring, Signer, StateError, View, Views};
-use codeco_placement::clusters::Reach;
+use codeco_placement::clusters::PeerConnectivity;
 use codeco_placement::election::elector::Elector;
+use codeco_placement::facts::{AppDigest, LeadDigest, PublishedCopies};
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
-use codeco_placement::telling::{AppGist, CopiesTold, Gist};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{Delta, Fact, FactKey, Hint, Mark, MemberFact, SealedDelta};
+use codeco_protocol::gossip::{Delta, Fact, FactKey, Hint, MapVersion, MemberFact, SealedDelta};
 use codeco_protocol::ids::{AppUid, ClusterName, Identity, MemberId, Role};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use super::alarm::Alarm;
-use super::disks::Syncing;
+use super::disks::SyncQueues;
 use super::machine::{machine_of, member};
-use super::netma::Eye;
+use super::netma::SimNetworkMonitor;
 use super::roster::Roster;
 
 /// A connection, as one side sees it.
@@ -33,8 +33,8 @@ use super::roster::Roster;
 pub(crate) struct Link {
     pub(crate) id: u64,
     pub(crate) identity: Identity,
-    pub(crate) talk: Talk,
-    pub(crate) talks: Alarm,
+    pub(crate) sender: GossipSender,
+    pub(crate) send_alarm: Alarm,
     /// The time from which control messages can be sent.
     pub(crate) session_at: u64,
     pub(crate) round_trip: Micros,
@@ -47,7 +47,7 @@ pub(crate) struct Link {
 
 /// Dial state and back-off for a peer that is not connected.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Patience {
+pub(crate) struct DialBackoff {
     pub(crate) failures: u32,
     pub(crate) next: u64,
     pub(crate) dialling: bool,
@@ -55,25 +55,25 @@ pub(crate) struct Patience {
 
 /// The gossip state of a process: its own facts and its views of other members.
 #[derive(Debug)]
-pub(crate) struct Knowledge {
+pub(crate) struct SimGossipState {
     pub(crate) own: Identity,
     state: RefCell<OwnState>,
     pub(crate) views: Views,
     /// Number of members whose facts are known.
     pub(crate) size: usize,
-    asking: Asking,
+    asking: MapRequests,
     /// The version up to which the process's own facts are released to peers.
-    told: u64,
+    flushed_version: u64,
     /// Changes to the state maps of members of the same cluster.
-    pub(crate) relayed: Changes,
+    pub(crate) relayed: MapChangeLog,
     /// Changes to members' addresses, and to the set of peers that should learn them.
     pub(crate) roster: Roster,
     /// A counter that grows whenever the knowledge of other members changes.
-    pub(crate) known: u64,
+    pub(crate) change_count: u64,
     hurried: Pacing,
     paced: Pacing,
     /// The time of the next flush of published facts.
-    pub(crate) tell_at: Option<u64>,
+    pub(crate) flush_at: Option<u64>,
     /// This member's network coordinate.
     pub(crate) point: Option<Coordinate>,
     /// Leads of other clusters, according to hints from peers.
@@ -90,7 +90,7 @@ fn address(at: usize) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::from(0x0a00_0000 | low)), 7_400)
 }
 
-impl Knowledge {
+impl SimGossipState {
     pub(crate) fn new(own: Identity, incarnation: u64) -> Self {
         // A dummy signature: authenticity of facts is not tested here.
         let sign = Arc::new(|_: &[u8]| Some(vec![1]));
@@ -100,14 +100,14 @@ impl Knowledge {
             state: RefCell::new(OwnState::signed(incarnation, signer)),
             views: Views::default(),
             size: 0,
-            asking: Asking::default(),
-            told: 0,
-            relayed: Changes::default(),
+            asking: MapRequests::default(),
+            flushed_version: 0,
+            relayed: MapChangeLog::default(),
             roster: Roster::default(),
-            known: 1,
+            change_count: 1,
             hurried: Pacing::default(),
             paced: Pacing::default(),
-            tell_at: None,
+            flush_at: None,
             point: None,
             foreign: BTreeMap::new(),
         }
@@ -119,8 +119,8 @@ impl Knowledge {
         let before = state.version();
         change(state);
         let news = state.version() != before;
-        if news && self.tell_at.is_none() {
-            self.tell_at = Some(self.paced.due(now, self.size).0);
+        if news && self.flush_at.is_none() {
+            self.flush_at = Some(self.paced.due(now, self.size).0);
         }
         news
     }
@@ -132,15 +132,15 @@ impl Knowledge {
     }
 
     /// Releases all published facts to peers now. Returns `true` if any were pending.
-    pub(crate) fn tell_now(&mut self) -> bool {
+    pub(crate) fn flush_facts(&mut self) -> bool {
         let version = self.state.get_mut().version();
-        self.tell_at = None;
-        std::mem::replace(&mut self.told, version) < version
+        self.flush_at = None;
+        std::mem::replace(&mut self.flushed_version, version) < version
     }
 
     /// Flushes now, unless urgent flushes have been too frequent.
-    pub(crate) fn tell_soon(&mut self, now: BootTime) -> bool {
-        self.hurried.may_hurry(now, self.size) && self.tell_now()
+    pub(crate) fn try_flush_urgently(&mut self, now: BootTime) -> bool {
+        self.hurried.may_hurry(now, self.size) && self.flush_facts()
     }
 
     pub(crate) fn own_fact(&self, key: &FactKey) -> Option<Fact> {
@@ -151,26 +151,26 @@ impl Knowledge {
         self.state.borrow().as_view(&self.own, now)
     }
 
-    pub(crate) fn own_mark(&self) -> Mark {
+    pub(crate) fn own_mark(&self) -> MapVersion {
         self.state.borrow().mark()
     }
 
     /// Applies a delta of a member's facts, received directly or relayed.
-    pub(crate) fn learn(
+    pub(crate) fn apply_delta(
         &mut self,
         now: BootTime,
         sealed: SealedDelta,
-        own_words: bool,
+        is_direct: bool,
     ) -> Result<(), StateError> {
         let owner = sealed.owner.clone();
-        let news = !sealed.delta.facts.is_empty() && self.views.brings_news(owner.id, &sealed.delta);
-        if !news && !own_words {
+        let news = !sealed.delta.facts.is_empty() && self.views.is_newer(owner.id, &sealed.delta);
+        if !news && !is_direct {
             return Ok(());
         }
         let for_all = news && concerns_all(&sealed.delta);
         let fresh = self.views.get(owner.id).is_none();
         if news {
-            self.views.apply_sealed(now, sealed, own_words)?;
+            self.views.apply_sealed(now, sealed, is_direct)?;
         } else {
             let Delta { incarnation, from, to, .. } = sealed.delta;
             self.views.apply(
@@ -180,10 +180,10 @@ impl Knowledge {
             )?;
         }
         if news && for_all {
-            self.known += 1;
+            self.change_count += 1;
         }
         if news && owner.cluster().is_some() && owner.cluster() == self.own.cluster() {
-            self.relayed.note(owner.id, self.mark(owner.id).unwrap_or_default());
+            self.relayed.record(owner.id, self.mark(owner.id).unwrap_or_default());
         }
         self.size += usize::from(fresh);
         if fresh || for_all {
@@ -193,12 +193,12 @@ impl Knowledge {
     }
 
     /// Applies a relayed delta and returns the reply to it.
-    pub(crate) fn hear_relayed(&mut self, now: BootTime, sealed: SealedDelta) -> Outgoing {
+    pub(crate) fn handle_relayed(&mut self, now: BootTime, sealed: SealedDelta) -> Outgoing {
         let owner = sealed.owner.id;
-        let theirs = Mark { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
-        match self.learn(now, sealed, false) {
+        let theirs = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
+        match self.apply_delta(now, sealed, false) {
             Ok(()) => {
-                self.asking.delivered(owner);
+                self.asking.on_delivered(owner);
                 Outgoing::PeerHas(vec![(owner, theirs)])
             }
             Err(_) => Outgoing::Ask(owner, self.mark(owner).unwrap_or_default()),
@@ -206,7 +206,7 @@ impl Knowledge {
     }
 
     /// Stores hints about members of other clusters.
-    pub(crate) fn take_foreign(&mut self, hints: &[Hint]) {
+    pub(crate) fn add_foreign_hints(&mut self, hints: &[Hint]) {
         for hint in hints {
             let Some(cluster) = hint.identity.cluster() else { continue };
             if Some(cluster) == self.own.cluster() {
@@ -223,7 +223,7 @@ impl Knowledge {
                 known.remove(0);
             }
             self.roster.note(&hint.identity);
-            self.known += u64::from(is_news);
+            self.change_count += u64::from(is_news);
         }
     }
 
@@ -232,14 +232,14 @@ impl Knowledge {
             |identity: &Identity| identity.cluster().is_some() && identity.cluster() != peer.cluster();
         let mut hints: BTreeMap<MemberId, Hint> = self
             .views
-            .speakers()
-            .filter(|view| self.roster.has_since(since, view.identity.id))
+            .cluster_publishers()
+            .filter(|view| self.roster.has_changed_since(since, view.identity.id))
             .filter(|view| other(&view.identity) && view.cluster().is_some())
             .map(|view| (view.identity.id, hint(&view.identity)))
             .collect();
         if peer.cluster() == self.own.cluster() {
             for (cluster, members) in &self.foreign {
-                let news = |id: &&MemberId| self.roster.has_since(since, **id);
+                let news = |id: &&MemberId| self.roster.has_changed_since(since, **id);
                 if let Some(id) = members.last().filter(news) {
                     let identity = Identity { role: Role::Node(cluster.clone()), id: *id };
                     hints.entry(*id).or_insert_with(|| hint(&identity));
@@ -254,16 +254,16 @@ fn hint(identity: &Identity) -> Hint {
     Hint { identity: identity.clone(), address: address(machine_of(identity.id)) }
 }
 
-impl Known for Knowledge {
-    fn version(&self) -> u64 {
-        self.told
+impl GossipSource for SimGossipState {
+    fn flushed_version(&self) -> u64 {
+        self.flushed_version
     }
 
-    fn relayed(&self) -> u64 {
+    fn cluster_view_changes(&self) -> u64 {
         self.relayed.last()
     }
 
-    fn roster(&self) -> u64 {
+    fn address_changes(&self) -> u64 {
         // Offset by one, so that a new connection has hints to send too.
         self.roster.last() + 1
     }
@@ -276,43 +276,52 @@ impl Known for Knowledge {
         self.state.get_mut().sealed(from, &[])
     }
 
-    fn marks(&self) -> Vec<(MemberId, Mark)> {
+    fn marks(&self) -> Vec<(MemberId, MapVersion)> {
         maps::marks((self.own.id, self.own_mark()), self.own.cluster(), &self.views)
     }
 
-    fn ahead(&self, since: u64, peer: MemberId, known: &BTreeMap<MemberId, Mark>) -> Vec<(MemberId, Mark)> {
+    fn ahead(
+        &self,
+        since: u64,
+        peer: MemberId,
+        known: &BTreeMap<MemberId, MapVersion>,
+    ) -> Vec<(MemberId, MapVersion)> {
         self.relayed.ahead(since, peer, known)
     }
 
-    fn lacking(&self, wants: &BTreeSet<MemberId>, known: &BTreeMap<MemberId, Mark>) -> Vec<SealedDelta> {
+    fn lacking(
+        &self,
+        wants: &BTreeSet<MemberId>,
+        known: &BTreeMap<MemberId, MapVersion>,
+    ) -> Vec<SealedDelta> {
         maps::lacking(self.own.cluster(), &self.views, wants, known)
     }
 
-    fn mark(&self, owner: MemberId) -> Option<Mark> {
-        Knowledge::mark(self, owner)
+    fn mark(&self, owner: MemberId) -> Option<MapVersion> {
+        SimGossipState::mark(self, owner)
     }
 
-    fn is_news(&self, owner: MemberId, mark: Mark) -> bool {
-        owner != self.own.id && is_behind(Knowledge::mark(self, owner).unwrap_or_default(), mark)
+    fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool {
+        owner != self.own.id && is_behind(SimGossipState::mark(self, owner).unwrap_or_default(), mark)
     }
 
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
-        self.asking.may(now, owner, peer)
+        self.asking.try_request(now, owner, peer)
     }
 
     fn hints_for(&self, peer: &Identity, since: u64) -> Vec<Hint> {
         let since = since.saturating_sub(1);
         let Some(cluster) = peer.cluster() else { return Vec::new() };
         let mut hints = self.foreign_hints(peer, since);
-        let ours = self.roster.since(since, cluster).filter(|id| *id != peer.id);
+        let ours = self.roster.changed_since(since, cluster).filter(|id| *id != peer.id);
         let ours = ours.map(|id| hint(&Identity { role: peer.role.clone(), id }));
         hints.extend(ours.take(HINTS_MAX));
         hints
     }
 }
 
-impl Knowledge {
-    pub(crate) fn mark(&self, owner: MemberId) -> Option<Mark> {
+impl SimGossipState {
+    pub(crate) fn mark(&self, owner: MemberId) -> Option<MapVersion> {
         self.views.get(owner).map(View::mark)
     }
 }
@@ -321,12 +330,12 @@ impl Knowledge {
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) ring: Ring,
-    pub(crate) knowledge: Knowledge,
+    pub(crate) knowledge: SimGossipState,
     pub(crate) ledger: Option<Ledger>,
     pub(crate) elector: Option<Elector>,
     pub(crate) home: Option<Home>,
     pub(crate) links: BTreeMap<usize, Link>,
-    pub(crate) dials: BTreeMap<usize, Patience>,
+    pub(crate) dials: BTreeMap<usize, DialBackoff>,
     pub(crate) ticks: Ticks,
     /// The lead that the process follows, the highest term it knows, and the term and version of the last
     /// electorate it learned.
@@ -334,17 +343,17 @@ pub(crate) struct Process {
     pub(crate) term: Option<Term>,
     pub(crate) electorate: Option<(Term, u64)>,
     /// The value of `change_count` at the last reconciliation.
-    pub(crate) looked: u64,
+    pub(crate) reconciled_count: u64,
     pub(crate) fact: MemberFact,
-    pub(crate) gist: Option<(BootTime, Gist)>,
-    pub(crate) apps: BTreeMap<AppUid, AppGist>,
-    pub(crate) copies: CopiesTold,
+    pub(crate) lead_digest: Option<(BootTime, LeadDigest)>,
+    pub(crate) apps: BTreeMap<AppUid, AppDigest>,
+    pub(crate) copies: PublishedCopies,
     pub(crate) cut_off: bool,
-    pub(crate) syncing: Syncing,
+    pub(crate) syncing: SyncQueues,
     /// The term in which the process led when its elector's records were last synced.
-    pub(crate) held_office: Option<Term>,
+    pub(crate) synced_leader_term: Option<Term>,
     /// The network monitor, if the scenario enables measurement.
-    pub(crate) eye: Option<Eye>,
+    pub(crate) network_monitor: Option<SimNetworkMonitor>,
 }
 
 /// The next scheduled tick of each part of a process, in true time.
@@ -353,8 +362,8 @@ pub(crate) struct Ticks {
     pub(crate) ledger: Option<u64>,
     pub(crate) elector: Option<u64>,
     pub(crate) home: Option<u64>,
-    pub(crate) look: Option<u64>,
-    pub(crate) tell: Option<u64>,
+    pub(crate) reconcile: Option<u64>,
+    pub(crate) flush: Option<u64>,
     pub(crate) measure: Option<u64>,
 }
 
@@ -375,7 +384,7 @@ impl Process {
         };
         Self {
             ring,
-            knowledge: Knowledge::new(identity, started),
+            knowledge: SimGossipState::new(identity, started),
             ledger: None,
             elector: None,
             home: None,
@@ -385,41 +394,41 @@ impl Process {
             lead: None,
             term: None,
             electorate: None,
-            looked: 0,
+            reconciled_count: 0,
             fact,
-            gist: None,
+            lead_digest: None,
             apps: BTreeMap::new(),
-            copies: CopiesTold::default(),
+            copies: PublishedCopies::default(),
             cut_off: false,
-            syncing: Syncing::default(),
-            held_office: None,
-            eye: None,
+            syncing: SyncQueues::default(),
+            synced_leader_term: None,
+            network_monitor: None,
         }
     }
 
     /// Returns the term in which this process leads, according to its elector.
-    pub(crate) fn office(&self) -> Option<Term> {
-        if self.syncing.elector.is_on() {
-            return self.held_office;
+    pub(crate) fn leader_term(&self) -> Option<Term> {
+        if self.syncing.elector.is_syncing() {
+            return self.synced_leader_term;
         }
-        self.elector.as_ref()?.in_office().map(codeco_placement::lead::Lead::term)
+        self.elector.as_ref()?.elected_lead().map(codeco_placement::lead::Lead::term)
     }
 
     /// Returns `true` if the process is the home of an application or keeps a backup of one.
     pub(crate) fn is_home(&self) -> bool {
-        self.home.as_ref().is_some_and(|home| home.apps().next().is_some() || home.copies().next().is_some())
+        self.home.as_ref().is_some_and(|home| home.apps().next().is_some() || home.backups().next().is_some())
     }
 }
 
 /// A process's connectivity to other members at one point in time.
-pub(crate) struct Reaching<'a> {
+pub(crate) struct SimConnectivity<'a> {
     pub(crate) links: &'a BTreeMap<usize, Link>,
     pub(crate) ring: &'a Ring,
-    pub(crate) eye: Option<&'a Eye>,
+    pub(crate) network_monitor: Option<&'a SimNetworkMonitor>,
     pub(crate) now: u64,
 }
 
-impl Reach for Reaching<'_> {
+impl PeerConnectivity for SimConnectivity<'_> {
     fn has_session(&self, other: &Identity) -> bool {
         self.links.get(&machine_of(other.id)).is_some_and(|link| link.session_at <= self.now)
     }
@@ -433,7 +442,7 @@ impl Reach for Reaching<'_> {
     }
 
     fn point(&self, other: MemberId) -> Option<Coordinate> {
-        self.eye?.points.get(&other).copied()
+        self.network_monitor?.points.get(&other).copied()
     }
 }
 

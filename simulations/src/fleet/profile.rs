@@ -10,7 +10,7 @@ const MEASURED_EVERY: u64 = 16;
 
 /// The cost of one kind of event.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Share {
+pub struct EventCost {
     /// Number of events.
     pub events: u64,
     /// Total time in seconds, estimated from the timed events.
@@ -50,10 +50,10 @@ impl Profiler {
 
     /// Returns the cost of each kind, most expensive first.
     #[allow(clippy::cast_precision_loss)]
-    pub(crate) fn shares(&self) -> Vec<(&'static str, Share)> {
+    pub(crate) fn shares(&self) -> Vec<(&'static str, EventCost)> {
         let share = |(kind, (events, measured, took)): (&&'static str, &(u64, u64, Duration))| {
             let each = took.as_secs_f64() / (*measured).max(1) as f64;
-            (*kind, Share { events: *events, seconds: each * *events as f64 })
+            (*kind, EventCost { events: *events, seconds: each * *events as f64 })
         };
         let mut shares: Vec<_> = self.kinds.iter().map(share).collect();
         shares.sort_by(|a, b| b.1.seconds.total_cmp(&a.1.seconds));

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::kpis::Figure;
+use super::kpis::KpiResult;
 use super::run::Outcome;
 use super::scenario::Scenario;
 use super::series::Sample;
@@ -59,7 +59,7 @@ pub fn report(name: &str, seed: u64, scenario: &Scenario, outcome: &Outcome) -> 
     }
     if !outcome.kpis.is_empty() {
         let _ = write!(page, "<h2>What it is judged by</h2><table><tr><th>figure<th>value<th>wanted");
-        for Figure { about, value, unit, bound } in &outcome.kpis {
+        for KpiResult { about, value, unit, bound } in &outcome.kpis {
             let _ = write!(page, "<tr><td>{}<td class=n>{value:.2} {unit}<td>{bound}", escape(about));
         }
         let _ = write!(page, "</table>");

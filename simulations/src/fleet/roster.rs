@@ -34,12 +34,12 @@ impl Roster {
     }
 
     /// Returns `true` if the member changed after the change numbered `since`.
-    pub(crate) fn has_since(&self, since: u64, member: MemberId) -> bool {
+    pub(crate) fn has_changed_since(&self, since: u64, member: MemberId) -> bool {
         self.of.get(&member).is_some_and(|number| *number > since)
     }
 
     /// Returns the members of a cluster that changed after the change numbered `since`.
-    pub(crate) fn since(&self, since: u64, cluster: &ClusterName) -> impl Iterator<Item = MemberId> {
+    pub(crate) fn changed_since(&self, since: u64, cluster: &ClusterName) -> impl Iterator<Item = MemberId> {
         let members = self.by_cluster.get(cluster).into_iter();
         members.flat_map(move |members| members.range(since.saturating_add(1)..)).map(|(_, member)| *member)
     }

@@ -4,27 +4,27 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::acts::micros;
 use super::counts::Counts;
-use super::kpis::Figure;
-use super::planted::Planted;
-use super::scenario::{Act, At, Scenario};
+use super::kpis::KpiResult;
+use super::planted::PlantedDefect;
+use super::scenario::{Act, Scenario, TimedAct};
 use super::series::{Sample, seconds};
 use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::fold;
 
 /// Interval between convergence checks after faults end: the time per machine, and the minimum.
-const LOOK_COST: u64 = 100;
-const LOOK_LEAST: u64 = 100_000;
+const CHECK_INTERVAL_PER_MACHINE: u64 = 100;
+const CHECK_INTERVAL_MIN: u64 = 100_000;
 
 /// Options of a run.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Playing {
+pub struct SimulationOptions {
     /// True to print every event.
     pub trace: bool,
     /// Time between samples, in seconds; 0 disables sampling.
     pub sample_s: f64,
     /// A deliberately planted defect.
-    pub planted: Option<Planted>,
+    pub planted: Option<PlantedDefect>,
 }
 
 /// The result of a run without violations.
@@ -35,7 +35,7 @@ pub struct Outcome {
     /// Event counters.
     pub counts: Counts,
     /// Virtual time from the end of faults until lasting convergence, in seconds.
-    pub settled: Settled<f64>,
+    pub settled: Convergence<f64>,
     /// Simulated time, in seconds.
     pub played_s: f64,
     /// Most copies moved by one cluster within a second.
@@ -43,7 +43,7 @@ pub struct Outcome {
     /// Bytes and messages sent, by kind.
     pub traffic: Vec<(&'static str, u64, u64)>,
     /// The values of the scenario's KPIs.
-    pub kpis: Vec<Figure>,
+    pub kpis: Vec<KpiResult>,
     /// The fleet over time.
     pub samples: Vec<Sample>,
     /// The acts of the run, each with its time in seconds.
@@ -67,7 +67,7 @@ pub struct Failure {
 /// Returns all acts of a run and the end of its fault phase: the scenario's explicit acts, plus random ones
 /// drawn at its rates.
 #[must_use]
-pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<At>, f64) {
+pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<TimedAct>, f64) {
     let mut rng = fastrand::Rng::with_seed(seed ^ 0x5eed_0fac);
     let (begin, (least, most)) = (scenario.faults.begin_s, scenario.faults.last_s);
     let end = begin + least + (most - least) * rng.f64();
@@ -84,7 +84,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<At>, f64) {
                 if at >= end {
                     break;
                 }
-                acts.push(At { at_s: (at * 1e6).round() / 1e6, act: make(rng) });
+                acts.push(TimedAct { at_s: (at * 1e6).round() / 1e6, act: make(rng) });
             }
         };
     let total: u32 = scenario.faults.mix.iter().map(|(_, weight)| weight).sum();
@@ -116,7 +116,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<At>, f64) {
 ///
 /// # Errors
 /// [`Failure`] with the violated invariant and the last events.
-pub fn run(scenario: &Scenario, seed: u64, playing: Playing) -> Result<Outcome, Box<Failure>> {
+pub fn run(scenario: &Scenario, seed: u64, playing: SimulationOptions) -> Result<Outcome, Box<Failure>> {
     let (acts, end_s) = plan(scenario, seed);
     run_plan(scenario, seed, &acts, end_s, playing)
 }
@@ -128,13 +128,13 @@ pub fn run(scenario: &Scenario, seed: u64, playing: Playing) -> Result<Outcome, 
 pub fn run_plan(
     scenario: &Scenario,
     seed: u64,
-    acts: &[At],
+    acts: &[TimedAct],
     end_s: f64,
-    playing: Playing,
+    playing: SimulationOptions,
 ) -> Result<Outcome, Box<Failure>> {
     let mut world = World::new(scenario, seed, playing.planted, playing.trace);
     world.series.every = micros(playing.sample_s);
-    let played = catch_unwind(AssertUnwindSafe(|| play(&mut world, acts, end_s)));
+    let played = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world, acts, end_s)));
     let violation = match played {
         Ok(Ok((settled, kpis))) => {
             let digest = digest(&world);
@@ -144,7 +144,7 @@ pub fn run_plan(
                 settled,
                 played_s: seconds(world.now),
                 moves_most: world.oracles.brakes.most,
-                traffic: world.sizes.kinds().collect(),
+                traffic: world.traffic.kinds().collect(),
                 kpis,
                 samples: world.series.samples,
                 timeline: world.series.timeline,
@@ -158,7 +158,7 @@ pub fn run_plan(
 
 /// One value for each kind of convergence that is required after faults end.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Settled<T> {
+pub struct Convergence<T> {
     /// All members see each other's true liveness.
     pub members: T,
     /// Every replica runs as and where it was decided, and its lead and home know that.
@@ -168,12 +168,16 @@ pub struct Settled<T> {
 }
 
 /// Runs the acts until the fleet converges. Returns the convergence times and the KPI values.
-fn play(world: &mut World, acts: &[At], end_s: f64) -> Result<(Settled<f64>, Vec<Figure>), Violation> {
+fn run_to_convergence(
+    world: &mut World,
+    acts: &[TimedAct],
+    end_s: f64,
+) -> Result<(Convergence<f64>, Vec<KpiResult>), Violation> {
     begin(world, acts, end_s);
     let ends = micros(end_s);
     let (within, rest) = (micros(world.scenario.ends.within_s), micros(world.scenario.ends.rest_s));
-    let look = LOOK_LEAST.max(LOOK_COST * world.machines.len() as u64);
-    let mut since = Settled::<Option<u64>>::default();
+    let look = CHECK_INTERVAL_MIN.max(CHECK_INTERVAL_PER_MACHINE * world.machines.len() as u64);
+    let mut since = Convergence::<Option<u64>>::default();
     while let Some((at, event)) = world.queue.pop(u64::MAX) {
         world.now = at;
         let inspect = matches!(event, Event::Inspect);
@@ -183,7 +187,7 @@ fn play(world: &mut World, acts: &[At], end_s: f64) -> Result<(Settled<f64>, Vec
         }
         world.check_queues()?;
         let holds = |since: Option<u64>, differs: bool| (!differs).then(|| since.unwrap_or(at));
-        let unsettled = world.unsettled();
+        let unsettled = world.find_unconverged();
         since.members = holds(since.members, world.members_differ().is_some());
         since.workloads = holds(since.workloads, unsettled.is_some());
         let unsettled = unsettled.or_else(|| world.views_differ());
@@ -195,10 +199,10 @@ fn play(world: &mut World, acts: &[At], end_s: f64) -> Result<(Settled<f64>, Vec
                     world.check_never()?;
                     world.compare_views()?;
                     let after = |since: Option<u64>| seconds(since.unwrap_or(at).saturating_sub(ends));
-                    let Settled { members, workloads, all } = since;
+                    let Convergence { members, workloads, all } = since;
                     let settled =
-                        Settled { members: after(members), workloads: after(workloads), all: after(all) };
-                    return Ok((settled, world.judge()?));
+                        Convergence { members: after(members), workloads: after(workloads), all: after(all) };
+                    return Ok((settled, world.evaluate_kpis()?));
                 }
             }
             Some(what) if at > ends + within => return Err(Violation::of(Invariant::Converges, what)),
@@ -209,7 +213,7 @@ fn play(world: &mut World, acts: &[At], end_s: f64) -> Result<(Settled<f64>, Vec
     Err(Violation::of(Invariant::Converges, "nothing happens any more"))
 }
 
-pub(super) fn begin(world: &mut World, acts: &[At], end_s: f64) {
+pub(super) fn begin(world: &mut World, acts: &[TimedAct], end_s: f64) {
     for at in 0..world.machines.len() {
         let span = world.rng.u64(0..500_000);
         let life = world.machines[at].life;
@@ -239,7 +243,7 @@ pub(super) fn begin(world: &mut World, acts: &[At], end_s: f64) {
     if world.series.every > 0 {
         world.after(0, Event::Sample);
     }
-    world.begin_to_watch();
+    world.start_kpi_sampling();
 }
 
 fn digest(world: &World) -> u64 {

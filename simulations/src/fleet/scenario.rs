@@ -14,12 +14,12 @@ use std::path::Path;
 
 use codeco_placement::lead::MOVES_PER_SECOND;
 
-use super::builtin::beside;
+use super::builtin::read_referenced_file;
 use super::counts::Counts;
 use super::topology::Topology;
 pub use apps::{AppShape, Route, Stop};
 pub use declared::ClusterShape;
-pub(crate) use declared::Declared;
+pub(crate) use declared::DeclaredNodeOptions;
 pub use kpi::{KpiShape, Measure};
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub struct Scenario {
     /// Random faults.
     pub faults: FaultShape,
     /// Acts at fixed times, in addition to the random ones.
-    pub acts: Vec<At>,
+    pub acts: Vec<TimedAct>,
     /// True if only the listed `acts` happen.
     pub acts_only: bool,
     /// Conditions that must hold at the end.
@@ -299,7 +299,7 @@ fault_kinds! {
 /// An act at a fixed time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct At {
+pub struct TimedAct {
     /// The time, in seconds.
     pub at_s: f64,
     /// The act.
@@ -488,10 +488,12 @@ impl Scenario {
 
     fn read_files(&mut self, folder: Option<&Path>) -> Result<(), String> {
         for app in self.apps.iter_mut().filter(|app| app.text.is_empty()) {
-            app.text = beside(folder, &app.manifest).map_err(|why| format!("apps.manifest: {why}"))?;
+            app.text =
+                read_referenced_file(folder, &app.manifest).map_err(|why| format!("apps.manifest: {why}"))?;
         }
         if let (Some(file), None) = (&self.network.topology, &self.network.map) {
-            let text = beside(folder, file).map_err(|why| format!("network.topology: {why}"))?;
+            let text =
+                read_referenced_file(folder, file).map_err(|why| format!("network.topology: {why}"))?;
             self.network.map = Some(Topology::parse(file, &text).map_err(|error| error.to_string())?);
         }
         Ok(())
@@ -516,7 +518,7 @@ impl Scenario {
 
     /// Returns a node's declared options; `None` if the scenario describes no clusters. Both indices start at
     /// 0.
-    pub(crate) fn declared(&self, cluster: usize, node: usize) -> Option<Declared> {
+    pub(crate) fn declared(&self, cluster: usize, node: usize) -> Option<DeclaredNodeOptions> {
         self.shape_of(cluster)?.of_node(cluster + 1, node + 1).ok()
     }
 

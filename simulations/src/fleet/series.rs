@@ -85,7 +85,7 @@ impl World {
         let (idle, full) = self.scenario.fleet.power_w;
         let power = |(_, machine, node): (usize, &super::machine::Machine, &super::machine::NodePart)| {
             let ledger = machine.process.as_ref()?.ledger.as_ref()?;
-            let share = ledger.promised().cpu.as_f64() / node.capacity.cpu.as_f64().max(1.0);
+            let share = ledger.allocated().cpu.as_f64() / node.capacity.cpu.as_f64().max(1.0);
             Some(idle as f64 + share * (full - idle) as f64)
         };
         let power_w = self.nodes().filter_map(power).sum();

@@ -2,8 +2,8 @@
 //! and network anomalies (delta debugging: Zeller and Hildebrandt, IEEE Transactions on Software Engineering
 //! 28(2), 2002).
 
-use super::run::{Failure, Playing, plan, run};
-use super::scenario::{At, Scenario};
+use super::run::{Failure, SimulationOptions, plan, run};
+use super::scenario::{Scenario, TimedAct};
 use crate::engine::invariant::Invariant;
 
 /// Maximum number of runs to try.
@@ -11,7 +11,7 @@ const TRIES: u32 = 400;
 
 /// The result of shrinking.
 #[derive(Debug, Clone)]
-pub struct Shrunk {
+pub struct ShrinkResult {
     /// The smaller scenario, with all its acts listed explicitly.
     pub scenario: Scenario,
     /// The failure of the smaller scenario.
@@ -22,7 +22,7 @@ pub struct Shrunk {
 
 struct Search {
     seed: u64,
-    playing: Playing,
+    playing: SimulationOptions,
     broken: Invariant,
     tries: u32,
 }
@@ -75,7 +75,7 @@ impl Search {
 
 /// Returns an equivalent scenario in which all random acts are listed explicitly.
 #[must_use]
-pub fn written_out(scenario: &Scenario, seed: u64) -> Scenario {
+pub fn with_explicit_acts(scenario: &Scenario, seed: u64) -> Scenario {
     let (acts, end_s) = plan(scenario, seed);
     let mut explicit = scenario.clone();
     explicit.acts = acts;
@@ -90,15 +90,15 @@ pub fn written_out(scenario: &Scenario, seed: u64) -> Scenario {
 /// Searches for a smaller scenario that fails like `failure`. Returns `None` if even the same run with
 /// explicit acts does not fail in the same way.
 #[must_use]
-pub fn shrink(scenario: &Scenario, failure: &Failure, playing: Playing) -> Option<Shrunk> {
+pub fn shrink(scenario: &Scenario, failure: &Failure, playing: SimulationOptions) -> Option<ShrinkResult> {
     let mut search = Search { seed: failure.seed, playing, broken: failure.violation.invariant, tries: 0 };
-    let mut best = written_out(scenario, failure.seed);
+    let mut best = with_explicit_acts(scenario, failure.seed);
     let mut failure = search.fails(&best)?;
     // Acts after the failure cannot have caused it, unless it is a failure to converge.
     let at_s = failure.at_s;
     if search.broken != Invariant::Converges {
         search.try_change(&mut best, &mut failure, |scenario| {
-            scenario.acts.retain(|At { at_s: when, .. }| *when <= at_s);
+            scenario.acts.retain(|TimedAct { at_s: when, .. }| *when <= at_s);
         });
     }
     search.drop_acts(&mut best, &mut failure);
@@ -135,5 +135,5 @@ pub fn shrink(scenario: &Scenario, failure: &Failure, playing: Playing) -> Optio
         }
     }
     search.drop_acts(&mut best, &mut failure);
-    Some(Shrunk { scenario: best, failure, tries: search.tries })
+    Some(ShrinkResult { scenario: best, failure, tries: search.tries })
 }

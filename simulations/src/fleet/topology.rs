@@ -63,14 +63,14 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn wrong(&self, at: Node<'_, '_>, found: impl Into<String>, expected: &str) -> TopologyError {
+    fn error_at(&self, at: Node<'_, '_>, found: impl Into<String>, expected: &str) -> TopologyError {
         let line = self.document.text_pos_at(at.range().start).row;
         TopologyError { file: self.file.into(), line, found: found.into(), expected: expected.into() }
     }
 
     fn attribute(&self, of: Node<'a, '_>, name: &str) -> Result<&'a str, TopologyError> {
         let found = || format!("<{}> without it", of.tag_name().name());
-        of.attribute(name).ok_or_else(|| self.wrong(of, found(), &format!("an attribute {name:?}")))
+        of.attribute(name).ok_or_else(|| self.error_at(of, found(), &format!("an attribute {name:?}")))
     }
 
     fn data(&self, of: Node<'a, 'a>, name: &str) -> Option<(Node<'a, 'a>, &'a str)> {
@@ -85,16 +85,16 @@ impl<'a> Reader<'a> {
         let Some((node, text)) = self.data(of, name) else { return Ok(None) };
         let degrees = text.parse::<f64>().ok().filter(|degrees| degrees.abs() <= most);
         let expected = || format!("{name} in degrees, -{most} to {most}");
-        degrees.map(Some).ok_or_else(|| self.wrong(node, format!("{text:?}"), &expected()))
+        degrees.map(Some).ok_or_else(|| self.error_at(node, format!("{text:?}"), &expected()))
     }
 }
 
-trait Tagged {
+trait XmlNodeExt {
     /// Returns `true` if the node is an element with this name, in any namespace.
     fn has_tag_name_of(&self, name: &str) -> bool;
 }
 
-impl Tagged for Node<'_, '_> {
+impl XmlNodeExt for Node<'_, '_> {
     fn has_tag_name_of(&self, name: &str) -> bool {
         self.is_element() && self.tag_name().name() == name
     }
@@ -125,7 +125,7 @@ impl Topology {
                 (reader.degrees(node, "Latitude", 90.0)?, reader.degrees(node, "Longitude", 180.0)?);
             let place = latitude.zip(longitude);
             if numbers.insert(id, place.map(|_| towns.len())).is_some() {
-                return Err(reader.wrong(node, format!("a second node {id:?}"), "ids that differ"));
+                return Err(reader.error_at(node, format!("a second node {id:?}"), "ids that differ"));
             }
             if let Some((latitude, longitude)) = place {
                 let name = reader.data(node, "label").map_or(id, |(_, label)| label).to_owned();
@@ -134,7 +134,7 @@ impl Topology {
         }
         if towns.is_empty() || towns.len() > TOWNS_MAX {
             let expected = format!("1 to {TOWNS_MAX} nodes with Latitude and Longitude");
-            return Err(reader.wrong(document.root_element(), towns.len().to_string(), &expected));
+            return Err(reader.error_at(document.root_element(), towns.len().to_string(), &expected));
         }
         let mut edges = Vec::new();
         for edge in all().filter(|node| node.has_tag_name_of("edge")) {
@@ -143,7 +143,7 @@ impl Topology {
                 numbers
                     .get(id)
                     .copied()
-                    .ok_or_else(|| reader.wrong(edge, format!("{name} {id:?}"), "the id of a node"))
+                    .ok_or_else(|| reader.error_at(edge, format!("{name} {id:?}"), "the id of a node"))
             };
             edges.extend(end("source")?.zip(end("target")?));
         }
@@ -151,7 +151,7 @@ impl Topology {
         if let Some(at) = topology.delays_us()[0].iter().position(|delay| !delay.is_finite()) {
             let (first, other) = (&topology.towns[0].name, &topology.towns[at].name);
             let expected = format!("edges that lead from {first} to {other}");
-            return Err(reader.wrong(document.root_element(), "none", &expected));
+            return Err(reader.error_at(document.root_element(), "none", &expected));
         }
         Ok(topology)
     }
@@ -199,7 +199,7 @@ fn great_circle_km(a: &Town, b: &Town) -> f64 {
 
 /// Returns the one-way delays between sites in microseconds: the hubs' site first, then the clusters'.
 /// Locations that the scenario does not give are random.
-pub(crate) fn ways(scenario: &Scenario, rng: &mut fastrand::Rng) -> Vec<Vec<u32>> {
+pub(crate) fn site_delays(scenario: &Scenario, rng: &mut fastrand::Rng) -> Vec<Vec<u32>> {
     let (network, sites) = (&scenario.network, 0..=scenario.fleet.clusters);
     let shape = |site: usize| site.checked_sub(1).and_then(|cluster| scenario.shape_of(cluster));
     let access = |site| shape(site).map_or(0.0, |shape| shape.access_ms * 1_000.0);

@@ -17,12 +17,12 @@ const MEASURED_EVERY: u32 = 64;
 
 /// Traffic totals by kind, and cached sizes of control messages.
 #[derive(Debug, Default)]
-pub(crate) struct Sizes {
+pub(crate) struct TrafficMeter {
     control: Vec<(Discriminant<ControlMessage>, u64, u32)>,
     kinds: BTreeMap<&'static str, (u64, u64)>,
 }
 
-impl Sizes {
+impl TrafficMeter {
     fn count(&mut self, sent: &mut (u64, u64), kind: &'static str, bytes: u64) {
         sent.0 += bytes;
         sent.1 += 1;
@@ -53,7 +53,7 @@ impl Sizes {
     }
 
     /// Counts one batch of control messages and its acknowledgement.
-    pub(crate) fn letter(&mut self, sent: &mut (u64, u64), messages: &[ControlMessage]) {
+    pub(crate) fn control_batch(&mut self, sent: &mut (u64, u64), messages: &[ControlMessage]) {
         let size: u64 = messages.iter().map(|message| self.size(message)).sum();
         self.count(sent, "control", size + 2 * PACKET);
     }

@@ -61,7 +61,7 @@ impl World {
         self.note(at, format_args!("runs {replica} {token}"));
         self.check_started(at, &replica, token, fenced)?;
         if fenced {
-            let when = self.when(at, until);
+            let when = self.true_time_of(at, until);
             self.queue.push(when, Event::GuardFires { at, boot });
         }
         let span = self.rng.u64(1_000..800_000);

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_membership::{Parting, RingConfig};
-use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding};
+use codeco_membership::{DisconnectReason, RingConfig};
+use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_journal};
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::home::HomeInput;
 use codeco_placement::lead::LeadConfig;
@@ -21,12 +21,12 @@ use super::counts::Counts;
 use super::invariants::Oracles;
 use super::machine::{Disk, Machine, NodePart, machine_of, member};
 use super::net::Net;
-use super::planted::Planted;
+use super::planted::PlantedDefect;
 use super::process::identity;
 use super::profile::Profiler;
 use super::scenario::{Act, Profile, Scenario};
 use super::series::Series;
-use super::topology::ways;
+use super::topology::site_delays;
 use crate::engine::clock::Clock;
 use crate::engine::invariant::Violation;
 use crate::engine::log::EventLog;
@@ -54,12 +54,12 @@ pub(crate) enum Event {
         life: u64,
     },
     /// A process reconciles with its views of other members.
-    Look {
+    Reconcile {
         at: usize,
         life: u64,
     },
     /// A process flushes its published facts to its peers.
-    Tell {
+    FlushFacts {
         at: usize,
         life: u64,
     },
@@ -68,7 +68,7 @@ pub(crate) enum Event {
         at: usize,
         life: u64,
     },
-    Talk {
+    SendGossip {
         at: usize,
         peer: usize,
         link: u64,
@@ -85,7 +85,7 @@ pub(crate) enum Event {
         link: u64,
         message: Box<GossipMessage>,
     },
-    Letter {
+    Control {
         to: usize,
         from: usize,
         messages: Vec<ControlMessage>,
@@ -105,7 +105,7 @@ pub(crate) enum Event {
         at: usize,
         peer: usize,
         link: u64,
-        parting: Parting,
+        parting: DisconnectReason,
     },
     /// The idle timeout of a connection across a cut expires. It is closed if the cut persists.
     Idle {
@@ -118,7 +118,7 @@ pub(crate) enum Event {
         life: u64,
     },
     /// A failed core is restarted.
-    Revive {
+    RestartCore {
         at: usize,
         life: u64,
         core: Core,
@@ -163,7 +163,7 @@ pub(crate) enum Event {
     },
     FaultsEnd,
     Sample,
-    Watch,
+    SampleKpis,
     Inspect,
 }
 
@@ -175,11 +175,11 @@ impl Event {
             Self::Ledger { .. } => "ledgers look at the time",
             Self::Elector { .. } => "electors look at the time",
             Self::Home { .. } => "homes look at the time",
-            Self::Look { .. } => "what is known of others is looked at",
-            Self::Tell { .. } | Self::Talk { .. } => "gossip is said",
+            Self::Reconcile { .. } => "what is known of others is looked at",
+            Self::FlushFacts { .. } | Self::SendGossip { .. } => "gossip is said",
             Self::Probe { .. } => "probes arrive",
             Self::Gossip { .. } => "gossip is heard",
-            Self::Letter { .. } => "control messages arrive",
+            Self::Control { .. } => "control messages arrive",
             Self::Connect { .. } | Self::DialFailed { .. } | Self::Lost { .. } | Self::Idle { .. } => {
                 "connections"
             }
@@ -198,7 +198,7 @@ pub(crate) enum Core {
 
 pub(crate) struct World {
     pub(crate) scenario: Scenario,
-    pub(crate) planted: Option<Planted>,
+    pub(crate) planted: Option<PlantedDefect>,
     pub(crate) rng: fastrand::Rng,
     pub(crate) now: u64,
     pub(crate) queue: Queue<Event>,
@@ -213,23 +213,23 @@ pub(crate) struct World {
     pub(crate) series: Series,
     /// The locations of users.
     pub(crate) endpoints: super::endpoints::Endpoints,
-    pub(crate) watch: super::kpis::Watch,
+    pub(crate) kpi_monitor: super::kpis::KpiMonitor,
     /// True during the fault phase.
-    pub(crate) stormy: bool,
+    pub(crate) faults_active: bool,
     /// End of the fault phase.
     pub(crate) faults_end: u64,
     pub(crate) uids: u32,
     /// Bytes and messages sent by each machine.
     pub(crate) sent: Vec<(u64, u64)>,
-    pub(crate) sizes: super::traffic::Sizes,
+    pub(crate) traffic: super::traffic::TrafficMeter,
     pub(crate) profiler: Profiler,
 }
 
 impl World {
-    pub(crate) fn new(scenario: &Scenario, seed: u64, planted: Option<Planted>, trace: bool) -> Self {
+    pub(crate) fn new(scenario: &Scenario, seed: u64, planted: Option<PlantedDefect>, trace: bool) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let shape = &scenario.fleet;
-        let between = ways(scenario, &mut rng);
+        let between = site_delays(scenario, &mut rng);
         let ring = match shape.profile {
             Profile::Lan => RingConfig::lan(),
             Profile::Metered => RingConfig::metered(),
@@ -268,12 +268,12 @@ impl World {
             counts: Counts::default(),
             series: Series::default(),
             endpoints: BTreeMap::new(),
-            watch: super::kpis::Watch::default(),
-            stormy: true,
+            kpi_monitor: super::kpis::KpiMonitor::default(),
+            faults_active: true,
             faults_end: u64::MAX,
             uids: 0,
             sent: vec![(0, 0); count],
-            sizes: super::traffic::Sizes::default(),
+            traffic: super::traffic::TrafficMeter::default(),
             profiler: Profiler::default(),
         }
     }
@@ -287,8 +287,8 @@ impl World {
     }
 
     /// Returns the true time at which a machine's clock reads `when`, but no earlier than now.
-    pub(crate) fn when(&self, at: usize, when: BootTime) -> u64 {
-        self.machines[at].clock.when(when).max(self.now)
+    pub(crate) fn true_time_of(&self, at: usize, when: BootTime) -> u64 {
+        self.machines[at].clock.true_time_of(when).max(self.now)
     }
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (usize, &Machine, &NodePart)> {
@@ -309,23 +309,23 @@ impl World {
     }
 
     /// Returns the machine whose pause delays this event, if any.
-    fn waits_at(event: &Event) -> Option<usize> {
+    fn target_machine(event: &Event) -> Option<usize> {
         match event {
             Event::Ring { at, .. }
             | Event::Ledger { at, .. }
             | Event::Elector { at, .. }
             | Event::Home { at, .. }
-            | Event::Look { at, .. }
-            | Event::Tell { at, .. }
+            | Event::Reconcile { at, .. }
+            | Event::FlushFacts { at, .. }
             | Event::Measure { at, .. }
-            | Event::Talk { at, .. }
-            | Event::Revive { at, .. }
+            | Event::SendGossip { at, .. }
+            | Event::RestartCore { at, .. }
             | Event::Synced { at, .. }
             | Event::DialFailed { at, .. }
             | Event::Lost { at, .. } => Some(*at),
             Event::Probe { to, .. }
             | Event::Gossip { to, .. }
-            | Event::Letter { to, .. }
+            | Event::Control { to, .. }
             | Event::Connect { to, .. } => Some(*to),
             _ => None,
         }
@@ -341,51 +341,57 @@ impl World {
 
     /// Handles one event.
     pub(crate) fn handle(&mut self, event: Event) -> Result<(), Violation> {
-        if let Some(at) = Self::waits_at(&event) {
-            let held = self.machines[at].held_until;
+        if let Some(at) = Self::target_machine(&event) {
+            let held = self.machines[at].paused_until;
             if held > self.now {
                 // Pauses end with the fault phase.
-                let until = if self.stormy { held.min(self.faults_end) } else { held };
+                let until = if self.faults_active { held.min(self.faults_end) } else { held };
                 self.queue.push(until.max(self.now) + 1, event);
                 return Ok(());
             }
             if self.machines[at].slow_until > self.now && self.rng.u8(..) < 24 {
                 // Another process gets the CPU for a while.
-                self.machines[at].held_until = self.now + self.rng.u64(5_000..400_000);
+                self.machines[at].paused_until = self.now + self.rng.u64(5_000..400_000);
             }
         }
         self.counts.events += 1;
         match event {
-            Event::Ring { at, life } if self.lives(at, life) => self.tick_ring(at),
-            Event::Ledger { at, life } if self.due(at, life, |ticks| &mut ticks.ledger) => {
+            Event::Ring { at, life } if self.is_alive(at, life) => self.tick_ring(at),
+            Event::Ledger { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.ledger) => {
                 self.feed_ledger(at, LedgerInput::Tick)
             }
-            Event::Elector { at, life } if self.due(at, life, |ticks| &mut ticks.elector) => {
+            Event::Elector { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.elector) => {
                 self.feed_elector(at, ElectorInput::Tick)
             }
-            Event::Home { at, life } if self.due(at, life, |ticks| &mut ticks.home) => {
+            Event::Home { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.home) => {
                 self.feed_home(at, HomeInput::Tick)
             }
-            Event::Look { at, life } if self.due(at, life, |ticks| &mut ticks.look) => self.look(at),
-            Event::Tell { at, life } if self.due(at, life, |ticks| &mut ticks.tell) => {
-                self.tell(at);
+            Event::Reconcile { at, life }
+                if self.consume_due_tick(at, life, |ticks| &mut ticks.reconcile) =>
+            {
+                self.reconcile(at)
+            }
+            Event::FlushFacts { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.flush) => {
+                self.flush_facts(at);
                 Ok(())
             }
-            Event::Measure { at, life } if self.due(at, life, |ticks| &mut ticks.measure) => self.measure(at),
-            Event::Talk { at, peer, link } => {
-                self.talk(at, peer, link);
+            Event::Measure { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.measure) => {
+                self.measure(at)
+            }
+            Event::SendGossip { at, peer, link } => {
+                self.send_gossip(at, peer, link);
                 Ok(())
             }
-            Event::Probe { to, from, link, probe } => self.probed(to, from, link, probe),
-            Event::Gossip { to, from, link, message } => self.heard(to, from, link, *message),
-            Event::Letter { to, from, messages } => self.deliver(to, from, messages),
+            Event::Probe { to, from, link, probe } => self.receive_probe(to, from, link, probe),
+            Event::Gossip { to, from, link, message } => self.receive_gossip(to, from, link, *message),
+            Event::Control { to, from, messages } => self.deliver(to, from, messages),
             Event::Connect { from, to, life } => self.connect(from, to, life),
-            Event::DialFailed { at, to, life } if self.lives(at, life) => self.dial_failed(at, to),
+            Event::DialFailed { at, to, life } if self.is_alive(at, life) => self.dial_failed(at, to),
             Event::Lost { at, peer, link, parting } => self.lose_link(at, peer, link, parting),
-            Event::Idle { a, b, link } => self.idle(a, b, link),
+            Event::Idle { a, b, link } => self.check_idle(a, b, link),
             Event::Start { at, life } if self.machines[at].life == life => self.start(at),
-            Event::Revive { at, life, core } if self.lives(at, life) => self.revive(at, core),
-            Event::Synced { at, life, core } if self.lives(at, life) => self.synced(at, core),
+            Event::RestartCore { at, life, core } if self.is_alive(at, life) => self.start_core(at, core),
+            Event::Synced { at, life, core } if self.is_alive(at, life) => self.on_synced(at, core),
             Event::ProcessStarts { at, boot, process } if self.machines[at].boot == boot => {
                 self.process_starts(at, process)
             }
@@ -401,21 +407,21 @@ impl World {
                 Ok(())
             }
             Event::GuardKills { at, boot } if self.machines[at].boot == boot => self.guard_kills(at),
-            Event::Act(act) => self.act(&act),
+            Event::Act(act) => self.execute_act(&act),
             Event::Heal { cut } => {
                 if self.net.heal(cut) {
                     self.log.line(self.now, format_args!("cut {cut} heals"));
                 }
                 Ok(())
             }
-            Event::Unbrake { at, life } if self.lives(at, life) => self.unbrake(at),
+            Event::Unbrake { at, life } if self.is_alive(at, life) => self.unbrake(at),
             Event::FaultsEnd => self.end_faults(),
             Event::Sample => {
                 self.sample();
                 Ok(())
             }
-            Event::Watch => {
-                self.look_at_kpis();
+            Event::SampleKpis => {
+                self.sample_kpis();
                 Ok(())
             }
             Event::Inspect => Ok(()),
@@ -424,18 +430,18 @@ impl World {
         }
     }
 
-    pub(crate) fn lives(&self, at: usize, life: u64) -> bool {
+    pub(crate) fn is_alive(&self, at: usize, life: u64) -> bool {
         self.machines[at].life == life && self.machines[at].process.is_some()
     }
 
-    fn due(
+    fn consume_due_tick(
         &mut self,
         at: usize,
         life: u64,
         tick: impl Fn(&mut super::process::Ticks) -> &mut Option<u64>,
     ) -> bool {
         let now = self.now;
-        if !self.lives(at, life) {
+        if !self.is_alive(at, life) {
             return false;
         }
         let Some(process) = &mut self.machines[at].process else { return false };
@@ -469,7 +475,7 @@ fn machine(
     let node = node.map(|(_, node)| node);
     if let Some(founder) = node.as_ref().filter(|node| node.elector.first_nonce == 1) {
         let voter = Voter { member: founder.ledger.id, incarnation: Incarnation(1) };
-        disk.election.replace(founding(voter, Vec::new()));
+        disk.election.replace(founding_journal(voter, Vec::new()));
     }
     Machine {
         identity: identity(at, cluster.as_ref()),
@@ -480,7 +486,7 @@ fn machine(
         disk,
         node,
         process: None,
-        held_until: 0,
+        paused_until: 0,
         slow_until: 0,
         echo: (0, 0),
         down_until: 0,
@@ -527,10 +533,10 @@ fn node_part(
         elector,
         capacity: Resources::new(MilliCpu(cpu), Bytes(cpu)),
         foreign: Resources::default(),
-        lies: false,
+        inflates_capacity: false,
         drained: false,
         cluster_labels: Vec::new(),
         runtime: Runtime::default(),
-        told: BTreeSet::new(),
+        reported_commits: BTreeSet::new(),
     }
 }

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::units::Micros;
 
-use super::scenarios::{LOOK, PATIENCE, hold_some, join, quantile, seconds, settled};
+use super::scenarios::{POLL_INTERVAL, TIMEOUT, converged_world, join, pause_random, quantile, seconds};
 use super::spread::spread;
-use super::world::{Belief, World};
+use super::world::{LivenessChange, World};
 
 /// Extra time after a stress phase, in which suspicions raised during it may still become deaths.
-const AFTERMATH: Micros = Micros::from_secs(10);
+const SETTLE_TIME: Micros = Micros::from_secs(10);
 
 /// The length of each phase of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Extent {
+pub struct MeasurementPlan {
     /// Number of kills, one after the other, each followed by a restart.
     pub kills: usize,
     /// Seconds of idle time.
@@ -25,14 +25,14 @@ pub struct Extent {
     pub pauses: u64,
     /// Processes paused each second. This is costly, because each vote on a paused process is sent to every
     /// member.
-    pub held: usize,
+    pub paused_per_second: usize,
     /// Number of changes that members publish, one after the other.
     pub updates: usize,
 }
 
 /// Measurements of one cluster. Times are in seconds, sorted.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Figures {
+pub struct MembershipStats {
     /// Number of members.
     pub nodes: usize,
     /// Time from each kill until the last survivor detected it.
@@ -61,7 +61,7 @@ pub struct Figures {
     pub false_deaths_pauses: usize,
 }
 
-impl Figures {
+impl MembershipStats {
     /// Returns a quantile of sorted times.
     #[must_use]
     pub fn quantile(times: &[f64], share: f64) -> Option<f64> {
@@ -71,16 +71,16 @@ impl Figures {
 
 /// Runs all phases on a cluster and returns the measurements.
 #[must_use]
-pub fn measure(nodes: usize, config: RingConfig, seed: u64, extent: Extent) -> Figures {
-    let mut figures = Figures { nodes, ..Figures::default() };
-    let mut world = settled(nodes, config, seed);
+pub fn measure(nodes: usize, config: RingConfig, seed: u64, extent: MeasurementPlan) -> MembershipStats {
+    let mut figures = MembershipStats { nodes, ..MembershipStats::default() };
+    let mut world = converged_world(nodes, config, seed);
     let mut rng = fastrand::Rng::with_seed(seed ^ 0xf19);
     let before = (world.bytes(), world.probes());
-    world.play(Micros::from_secs(extent.rest));
+    world.run_for(Micros::from_secs(extent.rest));
     #[allow(clippy::cast_precision_loss)]
     let each = |count: u64| count as f64 / (extent.rest.max(1) * nodes as u64) as f64;
     (figures.bytes, figures.probes) = (each(world.bytes() - before.0), each(world.probes() - before.1));
-    figures.false_deaths += wrong(&world.take_beliefs(), None);
+    figures.false_deaths += count_false_deaths(&world.take_liveness_changes(), None);
     for times in spread(&world, extent.updates, seed) {
         if times.len() + 1 == nodes {
             figures.updates.extend(times.last());
@@ -90,36 +90,36 @@ pub fn measure(nodes: usize, config: RingConfig, seed: u64, extent: Extent) -> F
         figures.updates_each.extend(times);
     }
     for _ in 0..extent.kills {
-        world.play(Micros(rng.u64(0..2_000_000)));
-        figures.false_deaths += wrong(&world.take_beliefs(), None);
+        world.run_for(Micros(rng.u64(0..2_000_000)));
+        figures.false_deaths += count_false_deaths(&world.take_liveness_changes(), None);
         let victim = rng.usize(..nodes);
         world.kill(victim);
-        let known = until_known(&mut world, victim, Liveness::Dead, &mut figures);
+        let known = run_until_detected(&mut world, victim, Liveness::Dead, &mut figures);
         figures.kills.extend(known.last());
         figures.kills_each.extend(known);
-        world.play(Micros::from_secs(1));
+        world.run_for(Micros::from_secs(1));
         world.restart(victim);
-        let known = until_known(&mut world, victim, Liveness::Alive, &mut figures);
+        let known = run_until_detected(&mut world, victim, Liveness::Alive, &mut figures);
         figures.restarts.extend(known.last());
-        world.play(Micros::from_secs(6));
-        figures.false_deaths += wrong(&world.take_beliefs(), Some(victim));
+        world.run_for(Micros::from_secs(6));
+        figures.false_deaths += count_false_deaths(&world.take_liveness_changes(), Some(victim));
     }
-    let Figures { kills, kills_each, restarts, updates, updates_each, .. } = &mut figures;
+    let MembershipStats { kills, kills_each, restarts, updates, updates_each, .. } = &mut figures;
     for times in [kills, kills_each, restarts, updates, updates_each] {
         times.sort_by(f64::total_cmp);
     }
-    world.lose(100_000);
-    world.play(Micros::from_secs(extent.loss));
-    world.lose(0);
-    world.play(AFTERMATH);
-    figures.false_deaths_loss = wrong(&world.take_beliefs(), None);
+    world.set_loss(100_000);
+    world.run_for(Micros::from_secs(extent.loss));
+    world.set_loss(0);
+    world.run_for(SETTLE_TIME);
+    figures.false_deaths_loss = count_false_deaths(&world.take_liveness_changes(), None);
     for _ in 0..extent.pauses {
-        hold_some(&mut world, &mut rng, extent.held);
-        world.play(Micros::from_secs(1));
-        figures.false_deaths_pauses += wrong(&world.take_beliefs(), None);
+        pause_random(&mut world, &mut rng, extent.paused_per_second);
+        world.run_for(Micros::from_secs(1));
+        figures.false_deaths_pauses += count_false_deaths(&world.take_liveness_changes(), None);
     }
-    world.play(AFTERMATH);
-    figures.false_deaths_pauses += wrong(&world.take_beliefs(), None);
+    world.run_for(SETTLE_TIME);
+    figures.false_deaths_pauses += count_false_deaths(&world.take_liveness_changes(), None);
     figures
 }
 
@@ -131,25 +131,31 @@ pub fn join_time(nodes: usize, config: RingConfig, seed: u64) -> Option<f64> {
 }
 
 /// Counts the declared deaths of members other than `victim`.
-fn wrong(beliefs: &[Belief], victim: Option<usize>) -> usize {
+fn count_false_deaths(beliefs: &[LivenessChange], victim: Option<usize>) -> usize {
     beliefs.iter().filter(|b| b.liveness == Liveness::Dead && Some(b.about) != victim).count()
 }
 
 /// Runs until all other members see `about` in the given state. Returns the time that each took, in ascending
 /// order.
-fn until_known(world: &mut World, about: usize, what: Liveness, figures: &mut Figures) -> Vec<f64> {
+fn run_until_detected(
+    world: &mut World,
+    about: usize,
+    liveness: Liveness,
+    figures: &mut MembershipStats,
+) -> Vec<f64> {
     let began = world.now();
     let mut knows = vec![false; world.len()];
     let mut times = Vec::new();
     while times.len() + 1 < world.len() {
-        if world.now().since(began) > PATIENCE {
+        if world.now().since(began) > TIMEOUT {
             figures.missed += 1;
             return Vec::new();
         }
-        world.play(LOOK);
-        let beliefs = world.take_beliefs();
-        figures.false_deaths += wrong(&beliefs, Some(about));
-        for belief in beliefs.iter().filter(|b| b.about == about && b.observer != about && b.liveness == what)
+        world.run_for(POLL_INTERVAL);
+        let beliefs = world.take_liveness_changes();
+        figures.false_deaths += count_false_deaths(&beliefs, Some(about));
+        for belief in
+            beliefs.iter().filter(|b| b.about == about && b.observer != about && b.liveness == liveness)
         {
             if !std::mem::replace(&mut knows[belief.observer], true) {
                 times.push(seconds(belief.at.since(began)));
@@ -161,7 +167,7 @@ fn until_known(world: &mut World, about: usize, what: Liveness, figures: &mut Fi
 
 /// The real cost of simulating an idle cluster.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Rest {
+pub struct IdleCost {
     /// Virtual time.
     pub played: Micros,
     /// Real time.
@@ -172,20 +178,20 @@ pub struct Rest {
 
 /// Runs an idle, converged cluster and measures the cost.
 #[must_use]
-pub fn rest(nodes: usize, config: RingConfig, seed: u64, time: Micros) -> Rest {
-    let mut world = settled(nodes, config, seed);
-    let (began, used) = (Instant::now(), on_processor());
-    world.play(time);
+pub fn measure_idle_cost(nodes: usize, config: RingConfig, seed: u64, time: Micros) -> IdleCost {
+    let mut world = converged_world(nodes, config, seed);
+    let (began, used) = (Instant::now(), thread_cpu_time());
+    world.run_for(time);
     let took = began.elapsed();
     // Prefer CPU time, because other processes may be using the machine.
-    let used = on_processor().zip(used).map_or(took, |(after, before)| after - before);
+    let used = thread_cpu_time().zip(used).map_or(took, |(after, before)| after - before);
     #[allow(clippy::cast_precision_loss)]
     let micros = used.as_secs_f64() * 1e6 / seconds(time) / nodes as f64;
-    Rest { played: time, took, micros }
+    IdleCost { played: time, took, micros }
 }
 
 /// Returns the CPU time of this thread.
-fn on_processor() -> Option<Duration> {
+fn thread_cpu_time() -> Option<Duration> {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     text.split(' ').next()?.parse().ok().map(Duration::from_nanos)
 }

@@ -4,7 +4,7 @@ use codeco_protocol::gossip::Rumor;
 
 /// A handle to a rumor in flight to one member.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Said(u32);
+pub(super) struct RumorHandle(u32);
 
 /// A reference-counted slab of rumors in flight.
 #[derive(Debug, Default)]
@@ -17,12 +17,12 @@ pub(super) struct Rumors {
 
 impl Rumors {
     /// Stores a rumor for one more delivery, sharing the last entry if it is equal.
-    pub(super) fn say(&mut self, rumor: Rumor) -> Said {
+    pub(super) fn insert(&mut self, rumor: Rumor) -> RumorHandle {
         if let Some(last) = self.last
             && self.all[last as usize].0 == rumor
         {
             self.all[last as usize].1 += 1;
-            return Said(last);
+            return RumorHandle(last);
         }
         let at = self.free.pop().unwrap_or_else(|| u32::try_from(self.all.len()).unwrap_or(u32::MAX));
         if at as usize == self.all.len() {
@@ -31,32 +31,32 @@ impl Rumors {
             self.all[at as usize] = (rumor, 1);
         }
         self.last = Some(at);
-        Said(at)
+        RumorHandle(at)
     }
 
     /// Takes the rumor for a delivery.
-    pub(super) fn take(&mut self, said: Said) -> Rumor {
-        let (rumor, waiting) = &mut self.all[said.0 as usize];
+    pub(super) fn take(&mut self, handle: RumorHandle) -> Rumor {
+        let (rumor, waiting) = &mut self.all[handle.0 as usize];
         if *waiting > 1 {
             *waiting -= 1;
             return rumor.clone();
         }
         let rumor = std::mem::replace(rumor, Rumor::Dead(Vec::new()));
-        self.free(said);
+        self.free(handle);
         rumor
     }
 
     /// Releases a rumor that will never be delivered.
-    pub(super) fn drop(&mut self, said: Said) {
-        let (rumor, waiting) = &mut self.all[said.0 as usize];
+    pub(super) fn drop(&mut self, handle: RumorHandle) {
+        let (rumor, waiting) = &mut self.all[handle.0 as usize];
         *waiting -= 1;
         if *waiting == 0 {
             *rumor = Rumor::Dead(Vec::new());
-            self.free(said);
+            self.free(handle);
         }
     }
 
-    fn free(&mut self, Said(at): Said) {
+    fn free(&mut self, RumorHandle(at): RumorHandle) {
         self.free.push(at);
         if self.last == Some(at) {
             self.last = None;

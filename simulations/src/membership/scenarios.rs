@@ -3,11 +3,11 @@
 use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::units::Micros;
 
-use super::world::{Belief, World};
+use super::world::{LivenessChange, World};
 
 /// Timeout after which an awaited condition counts as never reached.
-pub(super) const PATIENCE: Micros = Micros::from_secs(60);
-pub(super) const LOOK: Micros = Micros::from_millis(10);
+pub(super) const TIMEOUT: Micros = Micros::from_secs(60);
+pub(super) const POLL_INTERVAL: Micros = Micros::from_millis(10);
 /// Larger clusters do not start from scratch; their members start as if they had already met.
 const START_MAX: usize = 1_000;
 const KILL: &str = "kill";
@@ -73,7 +73,7 @@ pub fn run_each(
     seed: u64,
     effort: Effort,
     only: Option<&str>,
-    told: &mut dyn FnMut(Row),
+    on_row: &mut dyn FnMut(Row),
 ) {
     let all: [(&str, &dyn Fn() -> Vec<Row>); 9] = [
         ("join", &|| vec![join(nodes, config, seed)]),
@@ -82,13 +82,13 @@ pub fn run_each(
         (KILL_LOSS, &|| vec![kills(nodes, config, seed, effort, 100_000)]),
         ("churn", &|| vec![churn(nodes, config, seed, effort)]),
         ("10 % loss", &|| vec![lossy(nodes, config, seed, effort)]),
-        ("pauses up to 2 s", &|| vec![held_up(nodes, config, seed, effort)]),
+        ("pauses up to 2 s", &|| vec![paused(nodes, config, seed, effort)]),
         ("one-way cut of a pair", &|| vec![one_way(nodes, config, seed, effort)]),
         ("halves", &|| halves(nodes, config, seed).to_vec()),
     ];
     for (name, play) in all {
         if only.is_none_or(|only| name.starts_with(only)) {
-            play().into_iter().for_each(&mut *told);
+            play().into_iter().for_each(&mut *on_row);
         }
     }
 }
@@ -102,34 +102,37 @@ pub(super) fn seconds(time: Micros) -> f64 {
 fn all_see_all(world: &World) -> bool {
     let (up, down): (Vec<usize>, Vec<usize>) = (0..world.len()).partition(|at| world.is_up(*at));
     up.iter().all(|a| {
-        let wrongly = down.iter().filter(|b| world.believes(*a, **b) == Some(Liveness::Alive)).count();
+        let wrongly = down.iter().filter(|b| world.liveness(*a, **b) == Some(Liveness::Alive)).count();
         world.counts(*a).0 - wrongly == up.len() - 1
     })
 }
 
 /// Runs until `done` holds. Returns the time taken, or `None` on timeout.
-fn until(world: &mut World, done: impl Fn(&World) -> bool) -> Option<Micros> {
+fn run_until(world: &mut World, done: impl Fn(&World) -> bool) -> Option<Micros> {
     let began = world.now();
     while !done(world) {
-        if world.now().since(began) > PATIENCE {
+        if world.now().since(began) > TIMEOUT {
             return None;
         }
-        world.play(LOOK);
+        world.run_for(POLL_INTERVAL);
     }
     Some(world.now().since(began))
 }
 
 /// Returns a converged cluster.
-pub(super) fn settled(nodes: usize, config: RingConfig, seed: u64) -> World {
-    let mut world =
-        if nodes > START_MAX { World::met(nodes, config, seed) } else { World::new(nodes, config, seed) };
-    world.play(Micros::from_secs(15));
-    world.take_beliefs();
+pub(super) fn converged_world(nodes: usize, config: RingConfig, seed: u64) -> World {
+    let mut world = if nodes > START_MAX {
+        World::already_joined(nodes, config, seed)
+    } else {
+        World::new(nodes, config, seed)
+    };
+    world.run_for(Micros::from_secs(15));
+    world.take_liveness_changes();
     world
 }
 
 fn false_deaths(world: &mut World) -> usize {
-    let beliefs = world.take_beliefs();
+    let beliefs = world.take_liveness_changes();
     beliefs.iter().filter(|b| b.liveness == Liveness::Dead && world.is_up(b.about)).count()
 }
 
@@ -139,15 +142,15 @@ pub(super) fn join(nodes: usize, config: RingConfig, seed: u64) -> Row {
         return row;
     }
     let mut world = World::new(nodes, config, seed);
-    row.seconds.extend(until(&mut world, all_see_all).map(seconds));
+    row.seconds.extend(run_until(&mut world, all_see_all).map(seconds));
     row
 }
 
 fn idle(nodes: usize, config: RingConfig, seed: u64) -> Row {
     let mut row = Row::new("idle");
-    let mut world = settled(nodes, config, seed);
+    let mut world = converged_world(nodes, config, seed);
     let before = world.bytes();
-    world.play(Micros::from_secs(60));
+    world.run_for(Micros::from_secs(60));
     #[allow(clippy::cast_precision_loss)]
     let each = (world.bytes() - before) as f64 / 60.0 / nodes as f64;
     row.bytes = Some(each);
@@ -157,22 +160,22 @@ fn idle(nodes: usize, config: RingConfig, seed: u64) -> Row {
 
 fn kills(nodes: usize, config: RingConfig, seed: u64, effort: Effort, loss: u32) -> Row {
     let mut row = Row::new(if loss == 0 { KILL } else { KILL_LOSS });
-    let mut world = settled(nodes, config, seed);
-    world.lose(loss);
+    let mut world = converged_world(nodes, config, seed);
+    world.set_loss(loss);
     let mut rng = fastrand::Rng::with_seed(seed ^ 0xdead);
     for _ in 0..effort.kills {
-        world.play(Micros(rng.u64(0..2_000_000)));
+        world.run_for(Micros(rng.u64(0..2_000_000)));
         let victim = rng.usize(..nodes);
         world.kill(victim);
         let known = |world: &World| {
-            (0..nodes).filter(|at| *at != victim).all(|at| world.believes(at, victim) == Some(Liveness::Dead))
+            (0..nodes).filter(|at| *at != victim).all(|at| world.liveness(at, victim) == Some(Liveness::Dead))
         };
-        row.seconds.extend(until(&mut world, known).map(seconds));
+        row.seconds.extend(run_until(&mut world, known).map(seconds));
         world.restart(victim);
-        until(&mut world, all_see_all);
-        world.play(Micros::from_secs(6));
+        run_until(&mut world, all_see_all);
+        world.run_for(Micros::from_secs(6));
         // Deaths declared for the victim were correct, even though it is up again now.
-        let wrong = world.take_beliefs();
+        let wrong = world.take_liveness_changes();
         row.false_deaths +=
             wrong.iter().filter(|b| b.liveness == Liveness::Dead && b.about != victim).count();
     }
@@ -184,18 +187,18 @@ fn kills(nodes: usize, config: RingConfig, seed: u64, effort: Effort, loss: u32)
 /// case of a rolling update.
 fn churn(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     let mut row = Row::new("churn");
-    let mut world = settled(nodes, config, seed);
+    let mut world = converged_world(nodes, config, seed);
     for victim in (0..nodes).cycle().take(effort.kills * CHURN) {
         world.kill(victim);
         let known = |world: &World| {
-            (0..nodes).filter(|at| *at != victim).all(|at| world.believes(at, victim) == Some(Liveness::Dead))
+            (0..nodes).filter(|at| *at != victim).all(|at| world.liveness(at, victim) == Some(Liveness::Dead))
         };
-        row.seconds.extend(until(&mut world, known).map(seconds));
-        let wrong = world.take_beliefs();
+        row.seconds.extend(run_until(&mut world, known).map(seconds));
+        let wrong = world.take_liveness_changes();
         row.false_deaths +=
             wrong.iter().filter(|b| b.liveness == Liveness::Dead && b.about != victim).count();
         world.restart(victim);
-        if until(&mut world, all_see_all).is_none() {
+        if run_until(&mut world, all_see_all).is_none() {
             // The victim is back, but some member never sees it as alive.
             row.false_deaths += 1;
         }
@@ -207,42 +210,42 @@ fn churn(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
 
 fn lossy(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     let mut row = Row::new("10 % loss");
-    let mut world = settled(nodes, config, seed);
-    world.lose(100_000);
-    world.play(Micros::from_secs(60 * effort.minutes));
+    let mut world = converged_world(nodes, config, seed);
+    world.set_loss(100_000);
+    world.run_for(Micros::from_secs(60 * effort.minutes));
     row.false_deaths = false_deaths(&mut world);
     row
 }
 
 /// Pauses every process now and then, as on a machine with twice the load it can handle.
-fn held_up(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
+fn paused(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     let mut row = Row::new("pauses up to 2 s");
-    let mut world = settled(nodes, config, seed);
+    let mut world = converged_world(nodes, config, seed);
     let mut rng = fastrand::Rng::with_seed(seed ^ 0xbeef);
     for _ in 0..60 * effort.minutes {
-        hold_some(&mut world, &mut rng, nodes.div_ceil(20));
-        world.play(Micros::from_secs(1));
+        pause_random(&mut world, &mut rng, nodes.div_ceil(20));
+        world.run_for(Micros::from_secs(1));
     }
     row.false_deaths = false_deaths(&mut world);
     row
 }
 
 /// Pauses up to `count` random processes, each for up to two seconds.
-pub(super) fn hold_some(world: &mut World, rng: &mut fastrand::Rng, count: usize) {
+pub(super) fn pause_random(world: &mut World, rng: &mut fastrand::Rng, count: usize) {
     for _ in 0..count {
         let at = rng.usize(..world.len());
         // Skip a recently paused process, because two pauses in a row would act as a longer one.
-        if !world.is_held(at) {
-            world.hold(at, Micros(rng.u64(500_000..2_000_000)));
+        if !world.is_recently_paused(at) {
+            world.pause(at, Micros(rng.u64(500_000..2_000_000)));
         }
     }
 }
 
 fn one_way(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     let mut row = Row::new("one-way cut of a pair");
-    let mut world = settled(nodes, config, seed);
-    world.deafen(0, 1);
-    world.play(Micros::from_secs(60 * effort.minutes));
+    let mut world = converged_world(nodes, config, seed);
+    world.cut_one_way(0, 1);
+    world.run_for(Micros::from_secs(60 * effort.minutes));
     row.false_deaths = false_deaths(&mut world);
     row
 }
@@ -252,36 +255,36 @@ fn one_way(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
 fn halves(nodes: usize, config: RingConfig, seed: u64) -> [Row; 2] {
     let mut row = Row::new("halves: both know");
     let mut heal = Row::new("halves: heal, all see all");
-    let mut world = settled(nodes, config, seed);
+    let mut world = converged_world(nodes, config, seed);
     let half = nodes / 2;
-    world.part(|at| u8::from(at >= half));
+    world.partition(|at| u8::from(at >= half));
     let parted = |world: &World| {
         // Cheap check first: a member with fewer deaths than the other half has members cannot be done yet.
         let enough = |a| world.counts(a).2 >= if a < half { nodes - half } else { half };
         let across = |a: usize| if a < half { half..nodes } else { 0..half };
         (0..nodes).all(enough)
-            && (0..nodes).all(|a| across(a).all(|b| world.believes(a, b) == Some(Liveness::Dead)))
+            && (0..nodes).all(|a| across(a).all(|b| world.liveness(a, b) == Some(Liveness::Dead)))
     };
     // Count the changes as they come, because there are as many as pairs of members.
     let mut wrong = 0;
     let mut count = |world: &mut World| {
-        let beliefs = world.take_beliefs();
-        let own_side = |b: &&Belief| (b.observer < half) == (b.about < half);
+        let beliefs = world.take_liveness_changes();
+        let own_side = |b: &&LivenessChange| (b.observer < half) == (b.about < half);
         wrong += beliefs.iter().filter(own_side).filter(|b| b.liveness == Liveness::Dead).count();
     };
     let began = world.now();
-    while world.now().since(began) <= PATIENCE {
+    while world.now().since(began) <= TIMEOUT {
         if parted(&world) {
             row.seconds.push(seconds(world.now().since(began)));
             break;
         }
-        world.play(LOOK);
+        world.run_for(POLL_INTERVAL);
         count(&mut world);
     }
-    world.play(Micros::from_secs(20));
+    world.run_for(Micros::from_secs(20));
     count(&mut world);
     row.false_deaths = wrong;
     world.heal();
-    heal.seconds.extend(until(&mut world, all_see_all).map(seconds));
+    heal.seconds.extend(run_until(&mut world, all_see_all).map(seconds));
     [row, heal]
 }

@@ -1,23 +1,23 @@
 //! Measures how long one member's change takes to reach all others, over the connections of an idle cluster.
 //!
-//! Each connection runs the production gossip sender ([`Talk`]). Members store only the maps of those that
-//! will publish a change. Unchanged maps delay nothing, and all maps of ten thousand members would not fit in
-//! memory.
+//! Each connection runs the production gossip sender ([`GossipSender`]). Members store only the maps of those
+//! that will publish a change. Unchanged maps delay nothing, and all maps of ten thousand members would not
+//! fit in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use codeco_membership::spread::lazy_push::MapRequests;
 use codeco_membership::spread::maps;
-use codeco_membership::spread::maps::{Changes, is_behind};
-use codeco_membership::spread::passing::Asking;
-use codeco_membership::spread::talk::{Known, Outgoing, Talk};
+use codeco_membership::spread::maps::{MapChangeLog, is_behind};
+use codeco_membership::spread::sender::{GossipSender, GossipSource, Outgoing};
 use codeco_membership::{OwnState, Signer, StateError, View, Views};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{Fact, FactKey, GossipMessage, Hint, Mark, SealedDelta};
+use codeco_protocol::gossip::{Fact, FactKey, GossipMessage, Hint, MapVersion, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::scenarios::{PATIENCE, seconds};
+use super::scenarios::{TIMEOUT, seconds};
 use super::world::{DELAY, World};
 use crate::engine::queue::Queue;
 
@@ -26,41 +26,41 @@ const PAUSE: Micros = Micros::from_secs(2);
 /// The key of the fact that is changed. Any fact would do.
 const FACT: &FactKey = &FactKey::Dialable;
 /// Minimum interval between two sends on a stream.
-const BREATH: Micros = Micros::from_millis(1);
+const SEND_INTERVAL_MIN: Micros = Micros::from_millis(1);
 
 /// One member's views of the members that publish changes.
-struct Reader {
+struct SpreadMember {
     own: Identity,
     state: OwnState,
     views: Views,
-    asking: Asking,
-    relayed: Changes,
+    asking: MapRequests,
+    relayed: MapChangeLog,
     changing: Arc<BTreeSet<MemberId>>,
 }
 
-impl Reader {
-    fn has(&self, owner: MemberId) -> Option<Mark> {
+impl SpreadMember {
+    fn has(&self, owner: MemberId) -> Option<MapVersion> {
         if owner == self.own.id { Some(self.state.mark()) } else { self.views.get(owner).map(View::mark) }
     }
 
-    fn learn(&mut self, now: BootTime, sealed: SealedDelta, own_words: bool) -> Result<(), StateError> {
-        if self.views.brings_news(sealed.owner.id, &sealed.delta) {
+    fn learn(&mut self, now: BootTime, sealed: SealedDelta, is_direct: bool) -> Result<(), StateError> {
+        if self.views.is_newer(sealed.owner.id, &sealed.delta) {
             let owner = sealed.owner.id;
-            self.views.apply_sealed(now, sealed, own_words)?;
-            self.relayed.note(owner, self.has(owner).unwrap_or_default());
+            self.views.apply_sealed(now, sealed, is_direct)?;
+            self.relayed.record(owner, self.has(owner).unwrap_or_default());
         }
         Ok(())
     }
 
     /// Handles a message and returns the reply for the same connection, if any.
-    fn hear(&mut self, now: BootTime, from: MemberId, message: GossipMessage) -> Option<Outgoing> {
+    fn handle_message(&mut self, now: BootTime, from: MemberId, message: GossipMessage) -> Option<Outgoing> {
         match message {
             GossipMessage::Sealed(sealed) => {
                 let owner = sealed.owner.id;
                 if owner == self.own.id || !self.changing.contains(&owner) {
                     return None;
                 }
-                let theirs = Mark { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
+                let theirs = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
                 let learnt = self.learn(now, sealed, owner == from);
                 if owner == from {
                     return None;
@@ -68,7 +68,7 @@ impl Reader {
                 if learnt.is_err() {
                     return Some(Outgoing::Ask(owner, self.has(owner).unwrap_or_default()));
                 }
-                self.asking.delivered(owner);
+                self.asking.on_delivered(owner);
                 Some(Outgoing::PeerHas(vec![(owner, theirs)]))
             }
             GossipMessage::Have(marks) => Some(Outgoing::PeerAsks(marks)),
@@ -78,16 +78,16 @@ impl Reader {
     }
 }
 
-impl Known for Reader {
-    fn version(&self) -> u64 {
+impl GossipSource for SpreadMember {
+    fn flushed_version(&self) -> u64 {
         self.state.version()
     }
 
-    fn relayed(&self) -> u64 {
+    fn cluster_view_changes(&self) -> u64 {
         self.relayed.last()
     }
 
-    fn roster(&self) -> u64 {
+    fn address_changes(&self) -> u64 {
         0
     }
 
@@ -99,28 +99,37 @@ impl Known for Reader {
         self.state.sealed(from, &[])
     }
 
-    fn marks(&self) -> Vec<(MemberId, Mark)> {
+    fn marks(&self) -> Vec<(MemberId, MapVersion)> {
         self.changing.iter().filter_map(|owner| Some((*owner, self.has(*owner)?))).collect()
     }
 
-    fn ahead(&self, since: u64, peer: MemberId, known: &BTreeMap<MemberId, Mark>) -> Vec<(MemberId, Mark)> {
+    fn ahead(
+        &self,
+        since: u64,
+        peer: MemberId,
+        known: &BTreeMap<MemberId, MapVersion>,
+    ) -> Vec<(MemberId, MapVersion)> {
         self.relayed.ahead(since, peer, known)
     }
 
-    fn lacking(&self, wants: &BTreeSet<MemberId>, known: &BTreeMap<MemberId, Mark>) -> Vec<SealedDelta> {
+    fn lacking(
+        &self,
+        wants: &BTreeSet<MemberId>,
+        known: &BTreeMap<MemberId, MapVersion>,
+    ) -> Vec<SealedDelta> {
         maps::lacking(self.own.cluster(), &self.views, wants, known)
     }
 
-    fn mark(&self, owner: MemberId) -> Option<Mark> {
+    fn mark(&self, owner: MemberId) -> Option<MapVersion> {
         self.has(owner)
     }
 
-    fn is_news(&self, owner: MemberId, mark: Mark) -> bool {
+    fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool {
         owner != self.own.id && is_behind(self.has(owner).unwrap_or_default(), mark)
     }
 
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
-        self.asking.may(now, owner, peer)
+        self.asking.try_request(now, owner, peer)
     }
 
     fn hints_for(&self, _peer: &Identity, _since: u64) -> Vec<Hint> {
@@ -131,7 +140,7 @@ impl Known for Reader {
 /// One end of a connection.
 struct Stream {
     to: usize,
-    talk: Talk,
+    sender: GossipSender,
     /// The time of the next send.
     due: BootTime,
     /// Arrival time of the last message sent. Later messages arrive after it, because a stream is ordered.
@@ -139,13 +148,13 @@ struct Stream {
 }
 
 enum Event {
-    Speak { at: usize, stream: usize },
-    Hear { to: usize, from: usize, message: Box<GossipMessage> },
+    Send { at: usize, stream: usize },
+    Receive { to: usize, from: usize, message: Box<GossipMessage> },
 }
 
 struct Spread {
     now: BootTime,
-    readers: Vec<Reader>,
+    readers: Vec<SpreadMember>,
     /// The streams of each member, sorted by peer.
     streams: Vec<Vec<Stream>>,
     queue: Queue<Event>,
@@ -162,11 +171,11 @@ pub(super) fn spread(world: &World, changes: usize, seed: u64) -> Vec<Vec<f64>> 
     let mut rng = fastrand::Rng::with_seed(seed);
     let origins: Vec<usize> = (0..changes).map(|_| rng.usize(..world.len())).collect();
     let mut spread = Spread::over(world, &origins, rng);
-    spread.play(PAUSE, usize::MAX);
+    spread.run_for(PAUSE, usize::MAX);
     let mut all = Vec::new();
     for origin in origins {
-        all.push(spread.tell(origin));
-        spread.play(PAUSE, usize::MAX);
+        all.push(spread.publish_change(origin));
+        spread.run_for(PAUSE, usize::MAX);
     }
     all
 }
@@ -195,11 +204,18 @@ impl Spread {
             if changing.contains(&own.id) {
                 state.set(FACT, Fact::Dialable(false));
             }
-            let (views, asking, changing) = (Views::default(), Asking::default(), Arc::clone(&changing));
-            spread.readers.push(Reader { own, state, views, asking, relayed: Changes::default(), changing });
+            let (views, asking, changing) = (Views::default(), MapRequests::default(), Arc::clone(&changing));
+            spread.readers.push(SpreadMember {
+                own,
+                state,
+                views,
+                asking,
+                relayed: MapChangeLog::default(),
+                changing,
+            });
             let streams = world.connected(at).map(|to| {
-                let talk = Talk::new(world.identity(to), true, now);
-                Stream { to, talk, due: now, arrives: now }
+                let talk = GossipSender::new(world.identity(to), true, now);
+                Stream { to, sender: talk, due: now, arrives: now }
             });
             spread.streams.push(streams.collect());
             spread.wake(at);
@@ -207,7 +223,7 @@ impl Spread {
         spread
     }
 
-    fn tell(&mut self, origin: usize) -> Vec<f64> {
+    fn publish_change(&mut self, origin: usize) -> Vec<f64> {
         let state = &mut self.readers[origin].state;
         let before = state.fact(FACT) == Some(&Fact::Dialable(true));
         state.set(FACT, Fact::Dialable(!before));
@@ -215,32 +231,32 @@ impl Spread {
         self.awaited = (self.readers[origin].own.id, version);
         (self.began, self.reached) = (self.now, Vec::new());
         self.wake(origin);
-        self.play(PATIENCE, self.readers.len() - 1);
+        self.run_for(TIMEOUT, self.readers.len() - 1);
         std::mem::take(&mut self.reached)
     }
 
     /// Wakes all streams of a member after its state has changed.
     fn wake(&mut self, at: usize) {
         for stream in 0..self.streams[at].len() {
-            self.speak_at(at, stream, self.now);
+            self.schedule_send(at, stream, self.now);
         }
     }
 
-    fn speak_at(&mut self, at: usize, stream: usize, when: BootTime) {
+    fn schedule_send(&mut self, at: usize, stream: usize, when: BootTime) {
         self.streams[at][stream].due = when;
-        self.queue.push(when.0, Event::Speak { at, stream });
+        self.queue.push(when.0, Event::Send { at, stream });
     }
 
     /// Runs for `time`, or until `enough` members have the awaited change.
-    fn play(&mut self, time: Micros, enough: usize) {
+    fn run_for(&mut self, time: Micros, enough: usize) {
         let end = self.now + time;
         while self.reached.len() < enough
             && let Some((at, event)) = self.queue.pop(end.0)
         {
             self.now = self.now.max(BootTime(at));
             match event {
-                Event::Speak { at, stream } => self.speak(at, stream),
-                Event::Hear { to, from, message } => self.hear(to, from, *message),
+                Event::Send { at, stream } => self.send(at, stream),
+                Event::Receive { to, from, message } => self.receive(to, from, *message),
             }
         }
         if self.reached.len() < enough {
@@ -248,35 +264,35 @@ impl Spread {
         }
     }
 
-    fn speak(&mut self, at: usize, stream: usize) {
+    fn send(&mut self, at: usize, stream: usize) {
         let (now, line) = (self.now, &mut self.streams[at][stream]);
         if line.due > now {
             return;
         }
-        for message in line.talk.say(now, &mut self.readers[at]).unwrap_or_default() {
+        for message in line.sender.poll_messages(now, &mut self.readers[at]).unwrap_or_default() {
             let wait = Micros(self.rng.u64(DELAY.0..=DELAY.1));
             line.arrives = (now + wait).max(line.arrives + Micros(1));
-            let hear = Event::Hear { to: line.to, from: at, message: Box::new(message) };
+            let hear = Event::Receive { to: line.to, from: at, message: Box::new(message) };
             self.queue.push(line.arrives.0, hear);
         }
-        let next = line.talk.next().max(now + BREATH);
-        self.speak_at(at, stream, next);
+        let next = line.sender.next_deadline().max(now + SEND_INTERVAL_MIN);
+        self.schedule_send(at, stream, next);
     }
 
-    fn hear(&mut self, to: usize, from: usize, message: GossipMessage) {
+    fn receive(&mut self, to: usize, from: usize, message: GossipMessage) {
         let sender = self.readers[from].own.id;
         let (owner, version) = self.awaited;
         let had = self.readers[to].has(owner).is_some_and(|mark| mark.version >= version);
         let relayed = self.readers[to].relayed.last();
-        let answer = self.readers[to].hear(self.now, sender, message);
+        let answer = self.readers[to].handle_message(self.now, sender, message);
         if !had && self.readers[to].has(owner).is_some_and(|mark| mark.version >= version) {
             self.reached.push(seconds(self.now.since(self.began)));
         }
         if let Some(answer) = answer
             && let Ok(stream) = self.streams[to].binary_search_by_key(&from, |stream| stream.to)
         {
-            self.streams[to][stream].talk.take(self.now, answer, &self.readers[to]);
-            self.speak_at(to, stream, self.now);
+            self.streams[to][stream].sender.handle(self.now, answer, &self.readers[to]);
+            self.schedule_send(to, stream, self.now);
         }
         if self.readers[to].relayed.last() != relayed {
             self.wake(to);

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use codeco_membership::{
-    Liveness, MembershipInput as In, MembershipOutput as Out, Parting, Ring, RingConfig, Shared,
+    DisconnectReason, Liveness, MembershipInput as In, MembershipOutput as Out, Ring, RingConfig,
+    SharedTopology,
 };
 use codeco_protocol::gossip::{Life, Probe, Rumor};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::links::Links;
-use super::rumors::{Rumors, Said};
+use super::rumors::{RumorHandle, Rumors};
 use crate::engine::queue::Queue;
 
 /// Idle timeout of a connection.
@@ -33,33 +34,33 @@ const MILLION: u32 = 1_000_000;
 enum Event {
     Tick(u32),
     Probe { from: u32, to: u32, link: u64, probe: Probe },
-    Rumor { from: u32, to: u32, link: u64, said: Said },
+    Rumor { from: u32, to: u32, link: u64, handle: RumorHandle },
     Connect { from: u32, to: u32 },
     DialFailed { from: u32, to: u32 },
-    Lost { at: u32, other: u32, link: u64, parting: Parting },
+    Lost { at: u32, other: u32, link: u64, parting: DisconnectReason },
     Idle { a: u32, b: u32, link: u64 },
 }
 
 /// A rumor blocked by a cut.
 #[derive(Debug)]
-struct Stuck {
+struct BlockedRumor {
     link: u64,
     due: BootTime,
-    said: Said,
+    handle: RumorHandle,
 }
 
 #[derive(Debug)]
 struct Host {
     ring: Ring,
     up: bool,
-    held_until: BootTime,
+    paused_until: BootTime,
     /// Connections, as this side sees them.
     links: Links,
 }
 
 /// A change in one member's view of another's liveness.
 #[derive(Debug, Clone, Copy)]
-pub struct Belief {
+pub struct LivenessChange {
     /// The time of the change.
     pub at: BootTime,
     /// The member whose view changed.
@@ -77,21 +78,21 @@ pub struct World {
     now: BootTime,
     hosts: Vec<Host>,
     name: ClusterName,
-    shared: Arc<Shared>,
+    shared: Arc<SharedTopology>,
     queue: Queue<Event>,
     rumors: Rumors,
     /// Blocked rumors, by sender and receiver.
-    stuck: BTreeMap<(u32, u32), Vec<Stuck>>,
+    stuck: BTreeMap<(u32, u32), Vec<BlockedRumor>>,
     next_link: u64,
     rng: fastrand::Rng,
     /// The partition side of each host. Packets pass only within a side.
     sides: Vec<u8>,
     /// One-way cuts, as sender and receiver.
-    deaf: BTreeSet<(usize, usize)>,
+    one_way_cuts: BTreeSet<(usize, usize)>,
     loss: u32,
     bytes: u64,
     probes: u64,
-    beliefs: Vec<Belief>,
+    beliefs: Vec<LivenessChange>,
     /// A reusable buffer for the outputs of a step.
     out: Vec<Out>,
 }
@@ -118,7 +119,7 @@ impl World {
     /// Creates `nodes` members that see each other as alive but are not yet connected. This skips the
     /// messages of a simultaneous start, whose number is quadratic.
     #[must_use]
-    pub fn met(nodes: usize, config: RingConfig, seed: u64) -> Self {
+    pub fn already_joined(nodes: usize, config: RingConfig, seed: u64) -> Self {
         Self::start(nodes, config, seed, true)
     }
 
@@ -129,14 +130,14 @@ impl World {
             now,
             hosts: Vec::with_capacity(nodes),
             name: ClusterName::new("c").unwrap_or_else(|_| unreachable!("a valid name")),
-            shared: Arc::new(Shared::new((0..number(nodes)).map(member))),
+            shared: Arc::new(SharedTopology::new((0..number(nodes)).map(member))),
             queue: Queue::new(),
             rumors: Rumors::default(),
             stuck: BTreeMap::new(),
             next_link: 0,
             rng: fastrand::Rng::with_seed(seed),
             sides: vec![0; nodes],
-            deaf: BTreeSet::new(),
+            one_way_cuts: BTreeSet::new(),
             loss: 0,
             bytes: 0,
             probes: 0,
@@ -146,9 +147,9 @@ impl World {
         for at in 0..number(nodes) {
             let mut ring = world.ring(at, 1);
             if met {
-                ring.believe_all(Life { started: 1, refutations: 0 });
+                ring.assume_all_alive(Life { started: 1, refutations: 0 });
             }
-            world.hosts.push(Host { ring, up: true, held_until: now, links: Links::default() });
+            world.hosts.push(Host { ring, up: true, paused_until: now, links: Links::default() });
         }
         for at in 0..number(nodes) {
             let first = Micros(world.rng.u64(0..100_000));
@@ -199,7 +200,7 @@ impl World {
     }
 
     /// Takes the liveness changes since the last call.
-    pub fn take_beliefs(&mut self) -> Vec<Belief> {
+    pub fn take_liveness_changes(&mut self) -> Vec<LivenessChange> {
         std::mem::take(&mut self.beliefs)
     }
 
@@ -234,7 +235,7 @@ impl World {
 
     /// Returns the liveness of `about` as seen by `observer`.
     #[must_use]
-    pub fn believes(&self, observer: usize, about: usize) -> Option<Liveness> {
+    pub fn liveness(&self, observer: usize, about: usize) -> Option<Liveness> {
         self.hosts[observer].ring.liveness(member(number(about)))
     }
 
@@ -245,12 +246,12 @@ impl World {
     }
 
     /// Sets the datagram loss, per million.
-    pub fn lose(&mut self, per_million: u32) {
+    pub fn set_loss(&mut self, per_million: u32) {
         self.loss = per_million;
     }
 
     /// Partitions the members. Packets pass only within a side.
-    pub fn part(&mut self, side_of: impl Fn(usize) -> u8) {
+    pub fn partition(&mut self, side_of: impl Fn(usize) -> u8) {
         self.sides = (0..self.hosts.len()).map(side_of).collect();
         let of = |(a, host): (usize, &Host)| {
             let a = number(a);
@@ -266,35 +267,35 @@ impl World {
     /// Heals all partitions and cuts.
     pub fn heal(&mut self) {
         self.sides.fill(0);
-        self.deaf.clear();
+        self.one_way_cuts.clear();
         for ((from, to), stuck) in std::mem::take(&mut self.stuck) {
-            for Stuck { link, due, said } in stuck {
+            for BlockedRumor { link, due, handle: said } in stuck {
                 let repeats = self.now.since(due).0.div_ceil(REPEAT.0);
                 let wait = (due + Micros(repeats * REPEAT.0)).since(self.now);
-                self.after(wait, Event::Rumor { from, to, link, said });
+                self.after(wait, Event::Rumor { from, to, link, handle: said });
             }
         }
     }
 
     /// Keeps a blocked rumor until the cut heals, because QUIC resends it until the connection is given up.
-    fn hold_stuck(&mut self, (from, to): (u32, u32), stuck: Stuck) {
+    fn hold_stuck(&mut self, (from, to): (u32, u32), stuck: BlockedRumor) {
         let all = self.stuck.entry((from, to)).or_default();
         if all.len() < STUCK_MAX {
             all.push(stuck);
         } else {
-            self.rumors.drop(stuck.said);
+            self.rumors.drop(stuck.handle);
         }
     }
 
     fn forget_stuck(&mut self, from: u32, to: u32) {
-        for Stuck { said, .. } in self.stuck.remove(&(from, to)).unwrap_or_default() {
+        for BlockedRumor { handle: said, .. } in self.stuck.remove(&(from, to)).unwrap_or_default() {
             self.rumors.drop(said);
         }
     }
 
     /// Cuts the direction from `from` to `to`.
-    pub fn deafen(&mut self, from: usize, to: usize) {
-        self.deaf.insert((from, to));
+    pub fn cut_one_way(&mut self, from: usize, to: usize) {
+        self.one_way_cuts.insert((from, to));
     }
 
     /// Kills a process.
@@ -303,7 +304,7 @@ impl World {
         let links = std::mem::take(&mut self.hosts[at].links);
         for (other, link) in links.iter() {
             self.forget_stuck(number(at), other);
-            let lost = Event::Lost { at: other, other: number(at), link, parting: Parting::Lost };
+            let lost = Event::Lost { at: other, other: number(at), link, parting: DisconnectReason::Lost };
             self.after(IDLE, lost);
         }
     }
@@ -314,24 +315,25 @@ impl World {
         let host = &mut self.hosts[at];
         host.ring = ring;
         host.up = true;
-        host.held_until = self.now;
+        host.paused_until = self.now;
         self.after(Micros(1), Event::Tick(number(at)));
     }
 
     /// Pauses a process: it does nothing for `time`, then handles everything at once.
-    pub fn hold(&mut self, at: usize, time: Micros) {
-        self.hosts[at].held_until = self.now + time;
+    pub fn pause(&mut self, at: usize, time: Micros) {
+        self.hosts[at].paused_until = self.now + time;
     }
 
     /// Returns `true` if a process is paused, or was within the last three seconds.
     #[must_use]
-    pub fn is_held(&self, at: usize) -> bool {
-        self.hosts[at].held_until + Micros::from_secs(3) > self.now
+    pub fn is_recently_paused(&self, at: usize) -> bool {
+        self.hosts[at].paused_until + Micros::from_secs(3) > self.now
     }
 
     fn passes(&self, from: u32, to: u32) -> bool {
         let (from, to) = (from as usize, to as usize);
-        self.sides[from] == self.sides[to] && (self.deaf.is_empty() || !self.deaf.contains(&(from, to)))
+        self.sides[from] == self.sides[to]
+            && (self.one_way_cuts.is_empty() || !self.one_way_cuts.contains(&(from, to)))
     }
 
     fn delay(&mut self) -> Micros {
@@ -339,7 +341,7 @@ impl World {
     }
 
     /// Runs until `end`.
-    pub fn play_until(&mut self, end: BootTime) {
+    pub fn run_until(&mut self, end: BootTime) {
         while let Some((at, event)) = self.queue.pop(end.0) {
             self.now = self.now.max(BootTime(at));
             self.step(event);
@@ -348,8 +350,8 @@ impl World {
     }
 
     /// Runs for `time`.
-    pub fn play(&mut self, time: Micros) {
-        self.play_until(self.now + time);
+    pub fn run_for(&mut self, time: Micros) {
+        self.run_until(self.now + time);
     }
 
     /// Handles an event, or postpones it while its host is paused.
@@ -360,7 +362,7 @@ impl World {
             Event::DialFailed { from, .. } => from,
             Event::Idle { a, .. } => a,
         };
-        let held = self.host(host).held_until;
+        let held = self.host(host).paused_until;
         if held > self.now && !matches!(event, Event::Idle { .. }) {
             self.after(Micros(held.since(self.now).0 + 1), event);
             return;
@@ -379,10 +381,10 @@ impl World {
                     self.feed(to, In::Probe { from: member(from), probe });
                 }
             }
-            Event::Rumor { from, to, link, said } => {
+            Event::Rumor { from, to, link, handle: said } => {
                 let arrives = self.passes(from, to);
                 if !arrives && self.link(from, to) == Some(link) {
-                    self.hold_stuck((from, to), Stuck { link, due: self.now, said });
+                    self.hold_stuck((from, to), BlockedRumor { link, due: self.now, handle: said });
                     return;
                 }
                 if arrives && self.host(to).up && self.link(to, from) == Some(link) {
@@ -397,18 +399,18 @@ impl World {
             Event::Lost { at, other, link, parting } => self.lose_link(at, other, link, parting),
             Event::Idle { a, b, link } => {
                 if !self.passes(a, b) || !self.passes(b, a) {
-                    self.lose_link(a, b, link, Parting::Lost);
-                    self.lose_link(b, a, link, Parting::Lost);
+                    self.lose_link(a, b, link, DisconnectReason::Lost);
+                    self.lose_link(b, a, link, DisconnectReason::Lost);
                 }
             }
         }
     }
 
-    fn lose_link(&mut self, at: u32, other: u32, link: u64, parting: Parting) {
+    fn lose_link(&mut self, at: u32, other: u32, link: u64, parting: DisconnectReason) {
         if self.link(at, other) == Some(link) {
             self.host(at).links.remove(other);
             self.forget_stuck(at, other);
-            self.feed(at, In::Disconnected { member: member(other), parting });
+            self.feed(at, In::Disconnected { member: member(other), reason: parting });
         }
     }
 
@@ -435,12 +437,12 @@ impl World {
         let (now, mut out) = (self.now, std::mem::take(&mut self.out));
         self.host(at).ring.handle(now, input, &mut out);
         for output in out.drain(..) {
-            self.carry_out(at, output);
+            self.execute_output(at, output);
         }
         self.out = out;
     }
 
-    fn carry_out(&mut self, from: u32, output: Out) {
+    fn execute_output(&mut self, from: u32, output: Out) {
         match output {
             Out::Send { to, probe } => {
                 let to = index(to);
@@ -460,7 +462,7 @@ impl World {
                     self.after(wait, Event::Probe { from, to, link, probe });
                 }
             }
-            Out::Tell { to, rumor } => {
+            Out::SendRumor { to, rumor } => {
                 let to = index(to);
                 let size = match &rumor {
                     Rumor::Living(list) => 60 * list.len() as u64,
@@ -473,18 +475,18 @@ impl World {
                     wait.0 += REPEAT.0;
                 }
                 if let Some(link) = self.link(from, to) {
-                    let said = self.rumors.say(rumor);
-                    self.after(wait, Event::Rumor { from, to, link, said });
+                    let said = self.rumors.insert(rumor);
+                    self.after(wait, Event::Rumor { from, to, link, handle: said });
                 }
             }
             Out::Dial(member) => {
                 let wait = Micros(2 * self.delay().0);
                 self.after(wait, Event::Connect { from, to: index(member.id) });
             }
-            Out::Drop(member) | Out::Outlived(member) => {
+            Out::Drop(member) | Out::CloseStale(member) => {
                 let to = index(member);
                 if let Some(link) = self.link(from, to) {
-                    let parting = Parting::Unneeded;
+                    let parting = DisconnectReason::Unneeded;
                     self.after(Micros(1), Event::Lost { at: from, other: to, link, parting });
                     let wait = self.delay();
                     self.after(wait, Event::Lost { at: to, other: from, link, parting });
@@ -492,7 +494,7 @@ impl World {
             }
             Out::Changed { member, liveness } => {
                 let (observer, about) = (from as usize, index(member.id) as usize);
-                self.beliefs.push(Belief { at: self.now, observer, about, liveness });
+                self.beliefs.push(LivenessChange { at: self.now, observer, about, liveness });
             }
             Out::CutOff(_) => {}
         }

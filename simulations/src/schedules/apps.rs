@@ -1,7 +1,7 @@
 //! Simulated user requests: apply, change, scale and delete applications.
 
 use codeco_placement::home::{AppSpec, ServiceSpec};
-use codeco_placement::ledger::{LedgerInput, Upkeep};
+use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::demands::Demands;
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
 use codeco_protocol::messages::{AppContext, Profile};
@@ -24,8 +24,8 @@ pub(crate) struct Users {
 
 impl World {
     /// Performs one user request and schedules the next.
-    pub(crate) fn user(&mut self) -> Result<(), Violation> {
-        if !self.stormy {
+    pub(crate) fn user_request(&mut self) -> Result<(), Violation> {
+        if !self.faults_active {
             return Ok(());
         }
         let span = self.rng.u64(200_000..3_500_000);
@@ -33,7 +33,7 @@ impl World {
         match self.rng.u8(0..9) {
             0 => return self.operate_on_a_node(),
             1 => return self.operate_on_a_cluster(),
-            2 => return self.plan_anything(),
+            2 => return self.plan_random_moves(),
             _ => {}
         }
         let now = self.read_clock(self.home_machine());
@@ -59,7 +59,7 @@ impl World {
                     self.counts.deleted += 1;
                 }
                 self.log.line(self.now, format_args!("user deletes {name}"));
-                return self.carry_home_or_crash(out);
+                return self.execute_home_outputs_or_crash(out);
             }
             (Some(mut spec), 3..) if self.chores.kind == Some(Chore::ChangedPolicy) => {
                 self.counts.policy_changes += 1;
@@ -80,36 +80,36 @@ impl World {
             (Some(mut spec), _) => {
                 self.counts.changed += 1;
                 let at = self.rng.usize(0..spec.services.len());
-                spec.services[at].spec.resources = some_resources(&mut self.rng);
+                spec.services[at].spec.resources = random_resources(&mut self.rng);
                 spec.services[at].spec.pod_spec_json = format!("{}", self.rng.u8(..));
                 spec
             }
         };
         let applied = home.apply(now, wall, spec, &mut out);
         self.log.line(self.now, format_args!("user applies {name}: {applied:?}"));
-        self.carry_home_or_crash(out)
+        self.execute_home_outputs_or_crash(out)
     }
 
     /// An operator cordons, drains or uncordons a random node.
     fn operate_on_a_node(&mut self) -> Result<(), Violation> {
         let node = self.rng.usize(0..self.nodes.len());
-        let upkeep = [Upkeep::Open, Upkeep::Cordoned, Upkeep::Draining][self.rng.usize(0..3)];
-        self.set_upkeep(node, upkeep)
+        let upkeep = [Maintenance::Open, Maintenance::Cordoned, Maintenance::Draining][self.rng.usize(0..3)];
+        self.set_maintenance(node, upkeep)
     }
 
-    pub(crate) fn set_upkeep(&mut self, node: usize, upkeep: Upkeep) -> Result<(), Violation> {
+    pub(crate) fn set_maintenance(&mut self, node: usize, upkeep: Maintenance) -> Result<(), Violation> {
         if self.nodes[node].ledger.is_none() {
             return Ok(());
         }
-        self.counts.drains += u64::from(upkeep != Upkeep::Open);
-        self.nodes[node].drained |= upkeep == Upkeep::Draining;
+        self.counts.drains += u64::from(upkeep != Maintenance::Open);
+        self.nodes[node].drained |= upkeep == Maintenance::Draining;
         self.log.line(self.now, format_args!("operator sets {:?} to {upkeep:?}", self.nodes[node].config.id));
-        self.feed_ledger(node, LedgerInput::Upkeep(upkeep))
+        self.feed_ledger(node, LedgerInput::Maintenance(upkeep))
     }
 
     /// Uncordons all nodes. Nodes that are down are uncordoned when they restart.
     pub(crate) fn open_all_nodes(&mut self) -> Result<(), Violation> {
-        (0..self.nodes.len()).try_for_each(|node| self.set_upkeep(node, Upkeep::Open))
+        (0..self.nodes.len()).try_for_each(|node| self.set_maintenance(node, Maintenance::Open))
     }
 
     /// An operator starts or ends the drain of a random cluster.
@@ -128,7 +128,7 @@ impl World {
             self.counts.cluster_drains += u64::from(drained);
             self.log.line(self.now, format_args!("operator drains cluster {name}: {drained}"));
         }
-        self.carry_home_or_crash(out)
+        self.execute_home_outputs_or_crash(out)
     }
 
     fn new_app(&mut self, namespace: &Namespace, name: &AppName) -> AppSpec {
@@ -147,7 +147,7 @@ impl World {
                 containers: vec![container()],
                 restart: RestartPolicy::Always,
                 stop_grace: Micros::from_secs(1),
-                resources: some_resources(&mut self.rng),
+                resources: random_resources(&mut self.rng),
                 partition,
                 pod_spec_json: String::new(),
                 lost_after: None,
@@ -213,6 +213,6 @@ fn channel(services: &[ServiceSpec]) -> ChannelSpec {
     }
 }
 
-fn some_resources(rng: &mut fastrand::Rng) -> Resources {
+fn random_resources(rng: &mut fastrand::Rng) -> Resources {
     Resources::new(MilliCpu(rng.u64(1..=7) * 100), Bytes(rng.u64(1..=7) * 100))
 }

@@ -20,17 +20,17 @@ const CRASH_AMID_OUTPUTS: f64 = 0.001;
 impl World {
     /// Returns the number of outputs after which the process crashes, or `None` if it survives.
     fn crash_point(&mut self, outputs: usize) -> Option<usize> {
-        let dies = self.stormy && outputs > 0 && self.rng.f64() < CRASH_AMID_OUTPUTS;
+        let dies = self.faults_active && outputs > 0 && self.rng.f64() < CRASH_AMID_OUTPUTS;
         dies.then(|| self.rng.usize(0..=outputs))
     }
 
     pub(crate) fn feed_ledger(&mut self, node: usize, input: LedgerInput) -> Result<(), Violation> {
         let now = self.read_clock(node);
-        let replayed = self.picks_replay().then(|| input.clone());
+        let replayed = self.should_replay().then(|| input.clone());
         let is_listing = matches!(input, LedgerInput::Listed(_));
         let host = &mut self.nodes[node];
         let Some(ledger) = &mut host.ledger else { return Ok(()) };
-        let before = ledger.promised();
+        let before = ledger.allocated();
         let mut out = Vec::new();
         ledger.handle(now, input, &mut out);
         if !is_listing {
@@ -44,10 +44,10 @@ impl World {
         if let Some(point) = self.crash_point(out.len()) {
             self.counts.crashes_amid_outputs += 1;
             out.truncate(point);
-            self.carry_ledger(node, out)?;
+            self.execute_ledger_outputs(node, out)?;
             return self.crash_agent(node);
         }
-        self.carry_ledger(node, out)?;
+        self.execute_ledger_outputs(node, out)?;
         self.tick_ledger(node);
         Ok(())
     }
@@ -55,7 +55,7 @@ impl World {
     fn tick_ledger(&mut self, node: usize) {
         let host = &self.nodes[node];
         let Some(ledger) = &host.ledger else { return };
-        let at = self.clocks[node].when(ledger.next_tick()).max(self.now + 1_000);
+        let at = self.clocks[node].true_time_of(ledger.next_tick()).max(self.now + 1_000);
         if host.tick_at.is_none_or(|known| at < known) {
             let life = host.life;
             self.nodes[node].tick_at = Some(at);
@@ -63,7 +63,11 @@ impl World {
         }
     }
 
-    pub(crate) fn carry_ledger(&mut self, node: usize, out: Vec<LedgerOutput>) -> Result<(), Violation> {
+    pub(crate) fn execute_ledger_outputs(
+        &mut self,
+        node: usize,
+        out: Vec<LedgerOutput>,
+    ) -> Result<(), Violation> {
         for output in out {
             match output {
                 LedgerOutput::Journal(record) => {
@@ -73,7 +77,7 @@ impl World {
                 }
                 LedgerOutput::Send { to, message } => {
                     if let ControlMessage::Committed { replica, token } = &message {
-                        self.nodes[node].told.insert((replica.clone(), *token));
+                        self.nodes[node].reported_commits.insert((replica.clone(), *token));
                     }
                     self.send(node, to, &message);
                 }
@@ -101,7 +105,7 @@ impl World {
                 }
                 LedgerOutput::LeaseUntil(until) => {
                     self.nodes[node].runtime.lease(until);
-                    let (at, boot) = (self.clocks[node].when(until), self.nodes[node].boot);
+                    let (at, boot) = (self.clocks[node].true_time_of(until), self.nodes[node].boot);
                     self.queue.push(at, Box::new(Event::GuardFires { node, boot }));
                 }
                 LedgerOutput::Note(note) => {
@@ -114,7 +118,7 @@ impl World {
 
     fn note_ledger_record(&mut self, node: usize, record: &LedgerRecord) {
         if let LedgerRecord::Closed { replica, token } = record {
-            let promised = self.nodes[node].told.remove(&(replica.clone(), *token));
+            let promised = self.nodes[node].reported_commits.remove(&(replica.clone(), *token));
             self.counts.reservations_closed += u64::from(!promised);
         }
         let id = self.nodes[node].config.id;
@@ -134,11 +138,12 @@ impl World {
 
     pub(crate) fn feed_elector(&mut self, node: usize, input: ElectorInput) -> Result<(), Violation> {
         let now = self.read_clock(node);
-        let replayed = self.picks_replay().then(|| input.clone());
+        let replayed = self.should_replay().then(|| input.clone());
         let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
         let mut out = Vec::new();
         let was_ready = elector.lead().is_ready();
-        let before = replayed.as_ref().and_then(|input| crate::engine::replay::before(elector, now, input));
+        let before =
+            replayed.as_ref().and_then(|input| crate::engine::replay::clone_before_step(elector, now, input));
         elector.handle(now, input, &mut out);
         let lead = elector.lead();
         check_links(lead)?;
@@ -151,8 +156,8 @@ impl World {
         }
         // An input that arrives just before a takeover completes gets no answer. Only its repeat takes
         // effect, so it is not replayed.
-        if let Some(lead) = elector.in_office() {
-            self.oracle.decided(lead);
+        if let Some(lead) = elector.elected_lead() {
+            self.oracle.on_lead_step(lead);
             self.counts.brake_held += u64::from(lead.brake().is_some_and(|brake| brake.held > 0));
         }
         if let Some(input) = replayed.filter(|_| elector.lead().is_ready() == was_ready) {
@@ -162,14 +167,14 @@ impl World {
         if let Some(point) = self.crash_point(out.len()) {
             self.counts.crashes_amid_outputs += 1;
             out.truncate(point);
-            self.carry_elector(node, out)?;
+            self.execute_elector_outputs(node, out)?;
             return self.crash_elector(node);
         }
-        self.carry_elector(node, out)?;
+        self.execute_elector_outputs(node, out)?;
         self.check_one_lead(node)?;
         let host = &self.electors[node];
         let Some(elector) = &host.elector else { return Ok(()) };
-        let at = self.clocks[node].when(elector.next_tick(now)).max(self.now + 1_000);
+        let at = self.clocks[node].true_time_of(elector.next_tick(now)).max(self.now + 1_000);
         if host.tick_at.is_none_or(|known| at < known) {
             let life = host.life;
             self.electors[node].tick_at = Some(at);
@@ -185,7 +190,7 @@ impl World {
         let mut out = Vec::new();
         let told = elector.command(now, &mut out, Lead::release_brake);
         self.log.line(self.now, format_args!("operator releases the brake of node {node}: {told:?}"));
-        self.carry_elector(node, out)?;
+        self.execute_elector_outputs(node, out)?;
         self.feed_elector(node, ElectorInput::Tick)
     }
 
@@ -195,29 +200,34 @@ impl World {
             .filter(|at| self.nodes[*at].cluster == cluster)
             .filter(|at| {
                 let elector = self.electors[*at].elector.as_ref();
-                elector.is_some_and(|elector| elector.leads(self.read_clock(*at)))
+                elector.is_some_and(|elector| elector.is_leading(self.read_clock(*at)))
             })
             .map(|at| (self.nodes[at].config.id, self.electors[at].elector.as_ref().map(|e| e.lead().term())))
             .collect();
         check(acting.len() <= 1, Invariant::OneLead, || format!("{acting:?}"))
     }
 
-    pub(crate) fn carry_elector(&mut self, node: usize, out: Vec<ElectorOutput>) -> Result<(), Violation> {
+    pub(crate) fn execute_elector_outputs(
+        &mut self,
+        node: usize,
+        out: Vec<ElectorOutput>,
+    ) -> Result<(), Violation> {
         let (own, cluster) = (self.nodes[node].config.id, self.nodes[node].cluster);
         for output in out {
             match output {
                 ElectorOutput::Journal(record) => {
-                    let leads = self.electors[node].elector.as_ref().is_some_and(|e| e.in_office().is_some());
+                    let leads =
+                        self.electors[node].elector.as_ref().is_some_and(|e| e.elected_lead().is_some());
                     if let ElectionRecord::Appended { entry: Entry::Lead(record), .. } = &record
                         && leads
                     {
                         if let LeadRecord::HandedBack { replica, mandate, .. } = record {
                             self.counts.handed_back += 1;
                             self.oracle.lead_gave_up(replica, *mandate);
-                            self.clusters[cluster].told.remove(&(replica.clone(), *mandate));
+                            self.clusters[cluster].accepted_mandates.remove(&(replica.clone(), *mandate));
                         }
-                        if let LeadRecord::Left { replica, reference, next, .. } = record {
-                            self.oracle.noted(replica, reference.as_str(), *next);
+                        if let LeadRecord::Checkpoint { replica, reference, given_to: next, .. } = record {
+                            self.oracle.on_checkpoint_journalled(replica, reference.as_str(), *next);
                         }
                         if !matches!(record, LeadRecord::Mandated { .. }) {
                             self.log.line(self.now, format_args!("lead {own:?} journals {record:?}"));
@@ -228,9 +238,9 @@ impl World {
                 ElectorOutput::Send { to, message } => {
                     self.check_lead_orders(node, &message)?;
                     match &message {
-                        ControlMessage::Taken { replica, token, .. } => self.oracle.taken(replica, *token),
+                        ControlMessage::Taken { replica, token, .. } => self.oracle.on_taken(replica, *token),
                         ControlMessage::Commit { replica, token, .. } => {
-                            self.oracle.committed(replica, *token);
+                            self.oracle.on_commit(replica, *token);
                         }
                         _ => {}
                     }
@@ -243,7 +253,7 @@ impl World {
                     if let ControlMessage::Accepted { replica, mandate, .. } = &message
                         && keeps(replica)
                     {
-                        self.clusters[cluster].told.insert((replica.clone(), *mandate));
+                        self.clusters[cluster].accepted_mandates.insert((replica.clone(), *mandate));
                     }
                     self.send(node, to, &message);
                 }
@@ -266,7 +276,7 @@ impl World {
 
     fn count_lead_note(&mut self, node: usize, cluster: usize, note: &LeadNote) -> Result<(), Violation> {
         match note {
-            LeadNote::TookOffice(_) => {
+            LeadNote::TermStarted(_) => {
                 let elector = self.electors[node].elector.as_ref();
                 let knew = elector.is_some_and(|elector| elector.lead().members().next().is_some());
                 self.counts.takeovers += u64::from(knew);
@@ -276,7 +286,7 @@ impl World {
             LeadNote::NodeBack(_) => self.counts.nodes_back += 1,
             LeadNote::BrakeEngaged(_) => {
                 self.counts.brakes_engaged += 1;
-                if self.stormy && self.rng.bool() {
+                if self.faults_active && self.rng.bool() {
                     let span = self.rng.u64(100_000..6_000_000);
                     self.after(span, Event::ReleaseBrake { node });
                 }
@@ -290,7 +300,7 @@ impl World {
                 // The stop order for this copy was lost in transit.
                 let mut processes = self.nodes.iter().flat_map(|host| host.runtime.processes());
                 if processes.any(|process| process.serves(replica) && process.workload.token == *token) {
-                    self.oracle.serves(replica);
+                    self.oracle.on_serving(replica);
                 }
             }
             LeadNote::Placed(replica, node, _) => {
@@ -306,7 +316,7 @@ impl World {
 
     pub(crate) fn feed_home(&mut self, input: HomeInput) -> Result<(), Violation> {
         let now = self.read_clock(self.home_machine());
-        let replayed = self.picks_replay().then(|| input.clone());
+        let replayed = self.should_replay().then(|| input.clone());
         let Some(home) = &mut self.home.home else { return Ok(()) };
         let mut out = Vec::new();
         home.handle(now, input, &mut out);
@@ -314,22 +324,25 @@ impl World {
             self.counts.replays += 1;
             crate::engine::replay::home(home, now, &input, false)?;
         }
-        self.carry_home_or_crash(out)
+        self.execute_home_outputs_or_crash(out)
     }
 
     /// Executes a home's outputs, or crashes partway through. The caller can detect a crash by the home being
     /// down.
-    pub(crate) fn carry_home_or_crash(&mut self, mut out: Vec<HomeOutput>) -> Result<(), Violation> {
+    pub(crate) fn execute_home_outputs_or_crash(
+        &mut self,
+        mut out: Vec<HomeOutput>,
+    ) -> Result<(), Violation> {
         if let Some(point) = self.crash_point(out.len()) {
             self.counts.crashes_amid_outputs += 1;
             out.truncate(point);
-            self.carry_home(out)?;
+            self.execute_home_outputs(out)?;
             return self.crash_home();
         }
-        self.carry_home(out)?;
+        self.execute_home_outputs(out)?;
         let now = self.read_clock(self.home_machine());
         let Some(home) = &self.home.home else { return Ok(()) };
-        let at = self.clocks[self.home_machine()].when(home.next_tick(now)).max(self.now + 1_000);
+        let at = self.clocks[self.home_machine()].true_time_of(home.next_tick(now)).max(self.now + 1_000);
         if self.home.tick_at.is_none_or(|known| at < known) {
             self.home.tick_at = Some(at);
             self.queue.push(at, Box::new(Event::HomeTick { life: self.home.life }));
@@ -337,17 +350,17 @@ impl World {
         Ok(())
     }
 
-    fn carry_home(&mut self, out: Vec<HomeOutput>) -> Result<(), Violation> {
+    fn execute_home_outputs(&mut self, out: Vec<HomeOutput>) -> Result<(), Violation> {
         let machine = self.home_machine();
         for output in out {
             match output {
                 HomeOutput::Journal(record) => {
                     self.check_home_record(&record)?;
-                    self.oracle.home_wrote(&record);
+                    self.oracle.on_home_record(&record);
                     match &record {
                         HomeRecord::HandedBack { replica, mandate }
                         | HomeRecord::WrittenOff { replica, mandate, .. } => {
-                            self.home.told.remove(&(replica.clone(), *mandate));
+                            self.home.offered.remove(&(replica.clone(), *mandate));
                         }
                         HomeRecord::Recalling { .. } => self.counts.recalls += 1,
                         HomeRecord::Removed { .. } => self.counts.removed += 1,
@@ -360,14 +373,14 @@ impl World {
                 }
                 HomeOutput::Send { to, message } => {
                     if let ControlMessage::Offer { replica, mandate, term, .. } = &message {
-                        let told = self.home.told.entry((replica.clone(), *mandate)).or_insert(*term);
+                        let told = self.home.offered.entry((replica.clone(), *mandate)).or_insert(*term);
                         *told = (*told).max(*term);
                     }
                     self.send(machine, to, &message);
                 }
                 HomeOutput::Decided(_) => {}
                 HomeOutput::Note(note) => {
-                    if !matches!(note, HomeNote::Unplaceable(..) | HomeNote::Stays(..)) {
+                    if !matches!(note, HomeNote::Unplaceable(..) | HomeNote::CannotMigrate(..)) {
                         self.log.line(self.now, format_args!("home notes {note:?}"));
                     }
                 }
@@ -379,7 +392,7 @@ impl World {
 
 impl World {
     /// Returns `true` for one step in eight, at random.
-    pub(crate) fn picks_replay(&mut self) -> bool {
+    pub(crate) fn should_replay(&mut self) -> bool {
         self.rng.u8(..) < 32
     }
 }

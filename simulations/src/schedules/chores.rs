@@ -53,14 +53,14 @@ impl Chore {
 
     /// Returns the chore for a seed. Half of the seeds have none.
     #[must_use]
-    pub fn of(seed: u64) -> Option<Self> {
+    pub fn for_seed(seed: u64) -> Option<Self> {
         Self::ALL.get(usize::try_from(seed % 16).ok()?).copied()
     }
 }
 
 /// The chore of a world and its saved state.
 #[derive(Debug, Default)]
-pub(crate) struct Chores {
+pub(crate) struct ChoreState {
     pub(crate) kind: Option<Chore>,
     /// Copies still running on the originals of cloned disks, each with the end of its lease.
     pub(crate) originals: Vec<(Workload, u64)>,
@@ -70,18 +70,18 @@ pub(crate) struct Chores {
     /// The new lease duration, rolled out node by node.
     next_lease: Micros,
     /// No node is restarted before this time, because a new lead needs some seconds to decide anything.
-    rests_until: u64,
+    no_restarts_until: u64,
     /// True if a disk was restored from a snapshot, which loses the checkpoints recorded since.
-    pub(crate) went_back: bool,
+    pub(crate) disk_restored: bool,
     /// True if the home was restored without a keeper, so it cannot learn which applications were deleted
     /// since.
     pub(crate) home_is_alone: bool,
 }
 
-impl Chores {
+impl ChoreState {
     /// Returns the extra duration of the fault phase. With the long lease, first copies start late and
     /// waiting one out takes long.
-    pub(crate) fn slack(&self) -> u64 {
+    pub(crate) fn extra_fault_time(&self) -> u64 {
         if self.kind == Some(Chore::ChangedLease) { 3 * LONG_LEASE.0 / 2 } else { 0 }
     }
 }
@@ -98,13 +98,13 @@ impl World {
             Some(Chore::HomeBackup | Chore::HomeBackupAlone | Chore::SecondHome) => self.start_peer(),
             Some(_) => {}
         }
-        let span = self.chores.slack() / 3 + self.rng.u64(3_000_000..7_000_000);
+        let span = self.chores.extra_fault_time() / 3 + self.rng.u64(3_000_000..7_000_000);
         self.after(span, Event::Chore);
     }
 
     /// Performs one step of the chore and schedules the next.
-    pub(crate) fn chore(&mut self) -> Result<(), Violation> {
-        let Some(kind) = self.chores.kind.filter(|_| self.stormy) else { return Ok(()) };
+    pub(crate) fn step_chore(&mut self) -> Result<(), Violation> {
+        let Some(kind) = self.chores.kind.filter(|_| self.faults_active) else { return Ok(()) };
         let longest =
             if matches!(kind, Chore::CopiedDisk | Chore::ChangedLease) { 3_000_000 } else { 15_000_000 };
         let span = self.rng.u64(longest / 6..longest);
@@ -113,7 +113,7 @@ impl World {
         self.log.line(self.now, format_args!("chore {kind:?}"));
         match kind {
             Chore::CopiedDisk => self.copy_disk(node),
-            Chore::ChangedLease if self.now < self.chores.rests_until => Ok(()),
+            Chore::ChangedLease if self.now < self.chores.no_restarts_until => Ok(()),
             Chore::ChangedLease => self.change_lease(node),
             Chore::LostSite => self.lose_site(self.nodes[node].cluster),
             Chore::SiteSnapshot => self.snapshot_or_restore(),
@@ -153,7 +153,7 @@ impl World {
                 format_args!("node {node} keeps its lease of {}, and is cut off", own.duration),
             );
             let span = self.rng.u64(LONG_LEASE.0 / 2..LONG_LEASE.0 * 2);
-            self.chores.rests_until = self.now + LONG_LEASE.0;
+            self.chores.no_restarts_until = self.now + LONG_LEASE.0;
             others.into_iter().for_each(|other| self.cut_both_ways(node, other, span));
             waiting.extend(lead.filter(|_| self.rng.u8(..4) != 0));
         }
@@ -185,13 +185,13 @@ impl World {
     fn copy_disk(&mut self, node: usize) -> Result<(), Violation> {
         self.counts.copied_disks += 1;
         let runtime = &self.nodes[node].runtime;
-        let end = self.clocks[node].when(runtime.lease_until());
+        let end = self.clocks[node].true_time_of(runtime.lease_until());
         let running = runtime.processes().filter(|process| process.runs() && process.is_fenced());
         self.chores.originals.extend(running.map(|process| (process.workload.clone(), end)));
         self.reboot(node)?;
         if self.rng.u8(..4) == 0 {
             self.nodes[node].disk.clear();
-            self.nodes[node].told.clear();
+            self.nodes[node].reported_commits.clear();
         }
         Ok(())
     }
@@ -222,7 +222,7 @@ impl World {
         let Some(home) = &mut self.home.home else { return Ok(()) };
         self.counts.lost_sites += 1;
         home.cluster_lost(now, &self.clusters[cluster].name, &mut out);
-        self.carry_home_or_crash(out)
+        self.execute_home_outputs_or_crash(out)
     }
 
     fn snapshot_or_restore(&mut self) -> Result<(), Violation> {
@@ -233,12 +233,12 @@ impl World {
             return Ok(());
         }
         self.counts.restored_sites += 1;
-        self.chores.went_back = true;
+        self.chores.disk_restored = true;
         self.switch_off(0)?;
-        self.clusters[0].told.clear();
+        self.clusters[0].accepted_mandates.clear();
         for (node, (ledger, elector)) in nodes.into_iter().zip(snapshot) {
             (self.nodes[node].disk, self.electors[node].disk) = (ledger, elector);
-            self.nodes[node].told.clear();
+            self.nodes[node].reported_commits.clear();
         }
         Ok(())
     }

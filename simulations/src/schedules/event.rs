@@ -60,7 +60,7 @@ pub(crate) enum Event {
     Announce {
         node: usize,
     },
-    Hears {
+    LeadAnnounced {
         node: usize,
         term: Term,
         electorate: Electorate,
@@ -73,7 +73,7 @@ pub(crate) enum Event {
         sent: u64,
         facts: ClusterFacts,
     },
-    LookAround,
+    RefreshClusters,
     User,
     /// An operator releases a lead's brake, confirming that the missing nodes are gone.
     ReleaseBrake {

@@ -1,6 +1,6 @@
 //! Random fault injection for schedules.
 
-use codeco_placement::election::elector::Written;
+use codeco_placement::election::elector::RecoveredJournal;
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::resources::Resources;
@@ -13,8 +13,8 @@ use crate::schedules::world::World;
 
 impl World {
     /// Injects one random fault and schedules the next.
-    pub(crate) fn fault(&mut self) -> Result<(), Violation> {
-        if !self.stormy {
+    pub(crate) fn inject_fault(&mut self) -> Result<(), Violation> {
+        if !self.faults_active {
             return Ok(());
         }
         let span = self.rng.u64(100_000..3_000_000);
@@ -69,7 +69,7 @@ impl World {
         self.log.line(self.now, format_args!("{:?} loses its disk", self.nodes[node].config.id));
         self.crash_agent(node)?;
         self.nodes[node].disk.clear();
-        self.nodes[node].told.clear();
+        self.nodes[node].reported_commits.clear();
         self.crash_elector(node)?;
         self.electors[node].disk.clear();
         Ok(())
@@ -82,10 +82,13 @@ impl World {
         let cluster = self.nodes[node].cluster;
         let of_cluster = (0..self.nodes.len()).filter(|at| self.nodes[*at].cluster == cluster);
         let known: Vec<_> = of_cluster
-            .filter_map(|at| Written::read(&self.electors[at].disk).ok().map(|written| (at, written)))
+            .filter_map(|at| {
+                RecoveredJournal::read(&self.electors[at].disk).ok().map(|written| (at, written))
+            })
             .collect();
         let voting = known.iter().filter_map(|(at, written)| {
-            let voter = Voter { member: self.electors[*at].config.lead.id, incarnation: written.life? };
+            let voter =
+                Voter { member: self.electors[*at].config.lead.id, incarnation: written.incarnation? };
             let electorate = written.electorate.as_ref()?;
             electorate.contains(voter).then_some((*at, electorate))
         });
@@ -152,8 +155,8 @@ impl World {
     /// Ends the fault phase. Processes that are down restart by themselves within seconds.
     pub(crate) fn end_faults(&mut self) -> Result<(), Violation> {
         self.log.line(self.now, format_args!("faults end"));
-        self.stormy = false;
-        self.network.clear_up();
+        self.faults_active = false;
+        self.network.end_faults();
         for cluster in 0..self.clusters.len() {
             self.set_cluster_drained(cluster, false)?;
         }

@@ -30,9 +30,9 @@ pub(crate) struct NodeHost {
     pub(crate) boot: u64,
     pub(crate) tick_at: Option<u64>,
     /// Copies for which the node sent `Committed` and has not journalled `Closed` since.
-    pub(crate) told: BTreeSet<(ReplicaId, Token)>,
+    pub(crate) reported_commits: BTreeSet<(ReplicaId, Token)>,
     /// The latest term that this agent knows.
-    pub(crate) heard: Term,
+    pub(crate) known_term: Term,
 }
 
 /// The elector of a node, which may be its cluster's lead, and its disk.
@@ -51,7 +51,7 @@ pub(crate) struct ClusterHost {
     pub(crate) name: ClusterName,
     pub(crate) summaries: u64,
     /// Mandates that the cluster's leads have accepted and not handed back.
-    pub(crate) told: BTreeSet<(ReplicaId, MandateId)>,
+    pub(crate) accepted_mandates: BTreeSet<(ReplicaId, MandateId)>,
     /// The member that most recently became the lead.
     pub(crate) last_lead: Option<MemberId>,
 }
@@ -67,7 +67,7 @@ pub(crate) struct HomeHost {
     /// Latest summary of each cluster: number, time of sending, content.
     pub(crate) view: BTreeMap<ClusterName, (u64, u64, ClusterFacts)>,
     /// Mandates offered and not journalled as handed back, each with the highest term offered to.
-    pub(crate) told: BTreeMap<(ReplicaId, MandateId), Term>,
+    pub(crate) offered: BTreeMap<(ReplicaId, MandateId), Term>,
 }
 
 /// Returns a member id that is readable in the log.

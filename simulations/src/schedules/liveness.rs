@@ -14,7 +14,7 @@ use crate::schedules::world::World;
 
 impl World {
     /// Describes the first thing that has not converged. Returns `None` if everything has.
-    pub(crate) fn unsettled(&self) -> Option<String> {
+    pub(crate) fn find_unconverged(&self) -> Option<String> {
         let Some(home) = &self.home.home else { return Some("the home is down".into()) };
         if self.nodes.iter().any(|host| host.ledger.is_none()) {
             return Some("an agent is down".into());
@@ -27,7 +27,7 @@ impl World {
                 }
                 Some(_) => {}
             }
-            if let Some(what) = self.electorate_unsettled(at) {
+            if let Some(what) = self.unconverged_electorate(at) {
                 return Some(what);
             }
         }
@@ -40,7 +40,7 @@ impl World {
                 for index in 0..service.replicas {
                     let replica = ReplicaId { app: uid, service: service.name.clone(), index };
                     let copies = running.remove(&replica).unwrap_or_default();
-                    if let Some(what) = self.unsettled_replica(app, service, &replica, &copies)
+                    if let Some(what) = self.unconverged_replica(app, service, &replica, &copies)
                         && !waits_for_links(app, service, &copies)
                         && !self.waits_for_budget(service, &replica, &copies)
                         && !self.waits_for_room(service, &copies)
@@ -111,7 +111,7 @@ impl World {
         })
     }
 
-    fn unsettled_replica(
+    fn unconverged_replica(
         &self,
         app: &App,
         service: &ServiceSpec,
@@ -147,17 +147,17 @@ impl World {
 
     /// Describes a problem with the electorate, if any. It must have enough voters for the cluster's size,
     /// each in its current incarnation and with every record stored.
-    fn electorate_unsettled(&self, cluster: usize) -> Option<String> {
+    fn unconverged_electorate(&self, cluster: usize) -> Option<String> {
         let (node, _) = self.lead_of(cluster)?;
         let elector = self.electors[node].elector.as_ref()?;
         let nodes = self.nodes.iter().filter(|host| host.cluster == cluster).count();
-        let voters: Vec<_> = elector.stored().collect();
+        let voters: Vec<_> = elector.replication_progress().collect();
         if voters.len() < if nodes >= 3 { 3 } else { 1 } {
             return Some(format!("{nodes} nodes, and {voters:?} vote"));
         }
         for (voter, _, stored) in &voters {
             let at = self.electors.iter().find(|host| host.config.lead.id == voter.member)?;
-            let Some(life) = at.elector.as_ref().map(Elector::life) else {
+            let Some(life) = at.elector.as_ref().map(Elector::incarnation) else {
                 return Some(format!("the elector of {:?} is down", voter.member));
             };
             if life != voter.incarnation || *stored != Some(elector.last().sequence) {

@@ -1,8 +1,9 @@
-//! Deterministic simulation of CODECO's cores: a home, leads and nodes in one thread, in virtual time, from one seed.
+//! Schedules of faults: the simulator's level that runs homes, leads and nodes without gossip.
 //!
-//! [`run`] plays one schedule: users apply, change, scale and delete applications while processes crash at every
-//! point of their outputs, machines reboot, disks are lost, and the network loses, repeats, delays and cuts. The
-//! invariants are checked at every step. Then the faults stop, and everything must converge.
+//! [`run`] executes one schedule: users apply, change, scale and delete applications while processes crash at
+//! any point in their outputs, machines reboot, disks are lost, and the network loses, repeats and delays
+//! messages and cuts links. The invariants are checked at every step. Then the faults stop, and everything
+//! must converge.
 
 mod apps;
 mod carry;

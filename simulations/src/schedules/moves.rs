@@ -10,14 +10,14 @@ use crate::engine::invariant::Violation;
 use crate::schedules::world::World;
 
 /// Maximum moves in a random plan.
-const MOST: usize = 4;
+const MOVES_MAX: usize = 4;
 
 impl World {
     /// Gives an evacuation plan to a lead that asks for one.
     pub(crate) fn plan_for_drained_nodes(&mut self, node: usize) -> Result<(), Violation> {
         let now = self.read_clock(node);
-        let lead = self.electors[node].elector.as_ref().filter(|elector| elector.leads(now));
-        if !lead.is_some_and(|elector| elector.lead().asks_for_plan(now)) {
+        let lead = self.electors[node].elector.as_ref().filter(|elector| elector.is_leading(now));
+        if !lead.is_some_and(|elector| elector.lead().needs_drain_plan(now)) {
             return Ok(());
         }
         self.command(node, |lead, now, _| {
@@ -30,7 +30,7 @@ impl World {
     }
 
     /// Gives a lead a random plan of moves or preemptions. The lead must not execute infeasible steps.
-    pub(crate) fn plan_anything(&mut self) -> Result<(), Violation> {
+    pub(crate) fn plan_random_moves(&mut self) -> Result<(), Violation> {
         let cluster = self.rng.usize(0..self.clusters.len());
         let Some((node, _)) = self.lead_of(cluster) else { return Ok(()) };
         let mut rng = self.rng.fork();
@@ -38,9 +38,9 @@ impl World {
         self.command(node, |lead, now, out| {
             let survey = lead.survey(now);
             let mut transfers = Vec::new();
-            while !survey.running.is_empty() && transfers.len() < MOST {
+            while !survey.running.is_empty() && transfers.len() < MOVES_MAX {
                 let running = &survey.running[rng.usize(0..survey.running.len())];
-                let to = survey.places[rng.usize(0..survey.places.len())].id;
+                let to = survey.nodes[rng.usize(0..survey.nodes.len())].id;
                 transfers.push(Transfer {
                     replica: running.replica.clone(),
                     token: running.token,
@@ -82,7 +82,7 @@ impl World {
         let told = elector.command(now, &mut out, command);
         self.counts.plans += u64::from(told == Some(Ok(())));
         self.log.line(self.now, format_args!("a plan of moves for the lead at node {node}: {told:?}"));
-        self.carry_elector(node, out)?;
+        self.execute_elector_outputs(node, out)?;
         self.feed_elector(node, ElectorInput::Tick)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 /// The network's fault rates for one seed, during the fault phase.
 #[derive(Debug, Clone, Copy)]
-struct Weather {
+struct FaultRates {
     loss: f64,
     repeat: f64,
     hold_up: f64,
@@ -13,13 +13,13 @@ struct Weather {
 
 #[derive(Debug)]
 pub(crate) struct Network {
-    weather: Weather,
+    rates: FaultRates,
     cuts: BTreeSet<(usize, usize)>,
 }
 
 /// The network's treatment of one message.
 #[derive(Debug, Default)]
-pub(crate) struct Fate {
+pub(crate) struct DeliveryPlan {
     /// The delay of each delivery: none if the message is lost, several if it is repeated.
     pub(crate) arrivals: Vec<u64>,
     pub(crate) cut: bool,
@@ -28,18 +28,18 @@ pub(crate) struct Fate {
 
 impl Network {
     pub(crate) fn new(rng: &mut fastrand::Rng) -> Self {
-        let weather = Weather {
+        let weather = FaultRates {
             loss: rng.f64() * rng.f64() * 0.3,
             repeat: rng.f64() * 0.1,
             hold_up: rng.f64() * rng.f64() * 0.05,
             delay_max: rng.u64(1_000..120_000),
         };
-        Self { weather, cuts: BTreeSet::new() }
+        Self { rates: weather, cuts: BTreeSet::new() }
     }
 
     /// Ends the faults: from now on every message arrives once and promptly.
-    pub(crate) fn clear_up(&mut self) {
-        self.weather = Weather { loss: 0.0, repeat: 0.0, hold_up: 0.0, delay_max: 20_000 };
+    pub(crate) fn end_faults(&mut self) {
+        self.rates = FaultRates { loss: 0.0, repeat: 0.0, hold_up: 0.0, delay_max: 20_000 };
         self.cuts.clear();
     }
 
@@ -56,8 +56,8 @@ impl Network {
     }
 
     /// Draws the deliveries of a message between two machines.
-    pub(crate) fn fate(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> Fate {
-        let mut fate = Fate::default();
+    pub(crate) fn plan_delivery(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> DeliveryPlan {
+        let mut fate = DeliveryPlan::default();
         if from == to {
             fate.arrivals.push(rng.u64(10..500));
             return fate;
@@ -66,18 +66,18 @@ impl Network {
             fate.cut = true;
             return fate;
         }
-        if rng.f64() >= self.weather.loss {
+        if rng.f64() >= self.rates.loss {
             fate.arrivals.push(self.delay(rng, &mut fate.held_up));
         }
-        while fate.arrivals.len() < 3 && rng.f64() < self.weather.repeat {
+        while fate.arrivals.len() < 3 && rng.f64() < self.rates.repeat {
             fate.arrivals.push(self.delay(rng, &mut fate.held_up));
         }
         fate
     }
 
     fn delay(&self, rng: &mut fastrand::Rng, held_up: &mut bool) -> u64 {
-        let usual = rng.u64(200..=self.weather.delay_max);
-        if rng.f64() < self.weather.hold_up {
+        let usual = rng.u64(200..=self.rates.delay_max);
+        if rng.f64() < self.rates.hold_up {
             *held_up = true;
             return usual + rng.u64(500_000..12_000_000);
         }

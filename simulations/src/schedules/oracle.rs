@@ -53,18 +53,18 @@ pub(crate) struct Oracle {
     /// The copy that ran last, for each `fence` replica.
     ran: BTreeMap<ReplicaId, Token>,
     /// Checkpoint references that leads have journalled.
-    noted: BTreeSet<(ReplicaId, String)>,
+    journalled_checkpoints: BTreeSet<(ReplicaId, String)>,
     /// For each replica, the last copy whose checkpoint a lead has acknowledged as permanently stored.
     taken: BTreeMap<ReplicaId, Token>,
     /// The value of `taken` when each copy was first committed. Checkpoints acknowledged later are for its
     /// successors.
-    heard: BTreeMap<(ReplicaId, Token), Option<Token>>,
+    taken_at_commit: BTreeMap<(ReplicaId, Token), Option<Token>>,
     /// The copy that writes each checkpoint reference.
-    heirs: BTreeMap<(ReplicaId, String), Token>,
+    checkpoint_authors: BTreeMap<(ReplicaId, String), Token>,
 }
 
 impl Oracle {
-    pub(crate) fn home_wrote(&mut self, record: &HomeRecord) {
+    pub(crate) fn on_home_record(&mut self, record: &HomeRecord) {
         match record {
             HomeRecord::Applied { app, spec, .. } => {
                 for service in &spec.services {
@@ -122,7 +122,7 @@ impl Oracle {
     }
 
     /// Resets the rollout budgets to those of a backup, which a home without keepers uses (docs/restore.md).
-    pub(crate) fn take_budgets_from(&mut self, backup: &[HomeRecord]) {
+    pub(crate) fn restore_budgets_from(&mut self, backup: &[HomeRecord]) {
         for record in backup {
             let HomeRecord::Applied { app, spec, .. } = record else { continue };
             for service in &spec.services {
@@ -137,7 +137,7 @@ impl Oracle {
     }
 
     /// Records a lead's decisions after a step.
-    pub(crate) fn decided(&mut self, lead: &Lead) {
+    pub(crate) fn on_lead_step(&mut self, lead: &Lead) {
         for (replica, m) in lead.mandates() {
             match m.stage {
                 Stage::Closing(p) => {
@@ -152,25 +152,25 @@ impl Oracle {
     }
 
     /// Records that a copy of a replica is ready.
-    pub(crate) fn serves(&mut self, replica: &ReplicaId) {
+    pub(crate) fn on_serving(&mut self, replica: &ReplicaId) {
         self.taken_away.remove(replica);
     }
 
     /// Records that a lead has journalled a copy's checkpoint, whose reference is the copy's token. A late
     /// reference is not promised to the next copy, even if an earlier lead had it in time but failed before a
     /// majority stored it.
-    pub(crate) fn noted(&mut self, replica: &ReplicaId, left: &str, next: Option<Token>) {
+    pub(crate) fn on_checkpoint_journalled(&mut self, replica: &ReplicaId, left: &str, next: Option<Token>) {
         let reference = (replica.clone(), left.to_owned());
         if next.is_none() {
-            self.noted.insert(reference);
+            self.journalled_checkpoints.insert(reference);
         } else if next.is_some_and(|next| next.to_string() == left) {
-            self.noted.remove(&reference);
+            self.journalled_checkpoints.remove(&reference);
         }
     }
 
     /// Records a lead's `Taken`: it has stored the checkpoint of `token`, or the checkpoint is not needed.
-    pub(crate) fn taken(&mut self, replica: &ReplicaId, token: Token) {
-        if self.noted.contains(&(replica.clone(), token.to_string())) {
+    pub(crate) fn on_taken(&mut self, replica: &ReplicaId, token: Token) {
+        if self.journalled_checkpoints.contains(&(replica.clone(), token.to_string())) {
             // An older copy may ask again, so keep the maximum.
             let last = self.taken.entry(replica.clone()).or_insert(token);
             *last = token.max(*last);
@@ -178,14 +178,14 @@ impl Oracle {
     }
 
     /// Records that a lead sends `Commit` for a copy, with the latest checkpoint that it knows.
-    pub(crate) fn committed(&mut self, replica: &ReplicaId, token: Token) {
+    pub(crate) fn on_commit(&mut self, replica: &ReplicaId, token: Token) {
         let taken =
             self.taken.get(replica).copied().filter(|by| !self.lost.contains(&(replica.clone(), by.mandate)));
-        self.heard.entry((replica.clone(), token)).or_insert(taken);
+        self.taken_at_commit.entry((replica.clone(), token)).or_insert(taken);
     }
 
     /// Checks the checkpoint that a starting `fence` copy received from its predecessors.
-    pub(crate) fn told(
+    pub(crate) fn check_checkpoint(
         &mut self,
         replica: &ReplicaId,
         token: Token,
@@ -197,9 +197,9 @@ impl Oracle {
         check(is_true, Invariant::HandOver, || {
             format!("{replica} {token} is told that {text:?} is fresh, but {before:?} ran last")
         })?;
-        self.heirs.insert((replica.clone(), token.to_string()), token);
-        let by = text.and_then(|text| self.heirs.get(&(replica.clone(), text.to_owned())));
-        let taken = self.heard.get(&(replica.clone(), token)).and_then(Option::as_ref);
+        self.checkpoint_authors.insert((replica.clone(), token.to_string()), token);
+        let by = text.and_then(|text| self.checkpoint_authors.get(&(replica.clone(), text.to_owned())));
+        let taken = self.taken_at_commit.get(&(replica.clone(), token)).and_then(Option::as_ref);
         check(by >= taken, Invariant::HandOver, || {
             format!("{replica} {token} is told {text:?}, but {taken:?} has left something")
         })

@@ -1,7 +1,7 @@
 //! A second home beside the first. It keeps backups and may be given applications with the same names. It
 //! never fails.
 
-use codeco_placement::home::{Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, Others};
+use codeco_placement::home::{Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, PeerOverview};
 use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::token::ORIGIN;
 use codeco_protocol::units::WallTime;
@@ -12,16 +12,16 @@ use crate::schedules::hosts::member;
 use crate::schedules::world::World;
 
 /// Time for which the two homes get no gossip about each other after both have the same applications.
-const DEAF_FOR: u64 = 5_000_000;
+const ISOLATED_FOR: u64 = 5_000_000;
 /// Longest delay of a site after a restore: longer than the home's wait for keepers, shorter than its roll
 /// call.
 const LATE_BY_MAX: u64 = 20_000_000;
 
 #[derive(Debug)]
-pub(crate) struct Peer {
+pub(crate) struct PeerHome {
     pub(crate) id: MemberId,
     pub(crate) home: Home,
-    deaf_until: u64,
+    isolated_until: u64,
     /// The applications and generations that the first home had before it was restored.
     accepted: Option<Vec<(AppUid, u64)>>,
 }
@@ -31,13 +31,13 @@ fn accepted_by(home: &Home) -> Vec<(AppUid, u64)> {
 }
 
 /// Returns a home's state as gossip would report it.
-fn heard_of(id: MemberId, home: &Home) -> Others {
+fn gossip_view_of(id: MemberId, home: &Home) -> PeerOverview {
     let claims = home.apps().map(|(uid, app)| {
         let (namespace, name) = (app.spec.context.namespace.clone(), app.spec.context.name.clone());
         Claim { namespace, name, uid, epoch: app.epoch, deleting: app.deleting }
     });
-    let keep = home.copies().map(|(uid, copy)| (uid, vec![(id, copy.epoch)])).collect();
-    Others { alive: [id].into(), keep, claims: claims.collect(), ..Others::default() }
+    let keep = home.backups().map(|(uid, copy)| (uid, vec![(id, copy.epoch)])).collect();
+    PeerOverview { alive: [id].into(), holders: keep, claims: claims.collect(), ..PeerOverview::default() }
 }
 
 impl World {
@@ -50,21 +50,21 @@ impl World {
         let id = member(2);
         self.machines.insert(id, self.home_machine());
         let home = Home::recover(HomeConfig::new(id, self.rng.u64(..)), &[]);
-        self.peer = Some(Peer { id, home, deaf_until: 0, accepted: None });
+        self.peer = Some(PeerHome { id, home, isolated_until: 0, accepted: None });
     }
 
     pub(crate) fn feed_peer(&mut self, input: HomeInput) {
         let (now, mut out) = (self.read_clock(self.home_machine()), Vec::new());
-        let Some(Peer { id, home, .. }) = &mut self.peer else { return };
+        let Some(PeerHome { id, home, .. }) = &mut self.peer else { return };
         let id = *id;
         home.handle(now, input, &mut out);
-        self.carry_peer(id, out);
+        self.execute_peer_outputs(id, out);
     }
 
-    fn carry_peer(&mut self, id: MemberId, out: Vec<HomeOutput>) {
+    fn execute_peer_outputs(&mut self, id: MemberId, out: Vec<HomeOutput>) {
         for output in out {
             match output {
-                HomeOutput::Journal(record) => self.oracle.home_wrote(&record),
+                HomeOutput::Journal(record) => self.oracle.on_home_record(&record),
                 HomeOutput::Send { to, message } => self.send_as(id, self.home_machine(), to, &message),
                 HomeOutput::Note(note) => self.log.line(self.now, format_args!("peer notes {note:?}")),
                 HomeOutput::Decided(_) => {}
@@ -75,14 +75,15 @@ impl World {
     /// Feeds the clusters' facts to the second home, and each home's state to the other.
     pub(crate) fn gossip_with_peer(&mut self, clusters: &[ClusterFacts]) -> Result<(), Violation> {
         let (Some(peer), Some(home)) = (&self.peer, &self.home.home) else { return Ok(()) };
-        let (mut of_peer, mut of_home) = (heard_of(peer.id, &peer.home), heard_of(self.home.config.id, home));
-        if self.now < peer.deaf_until {
-            (of_peer, of_home) = (Others::default(), Others::default());
+        let (mut of_peer, mut of_home) =
+            (gossip_view_of(peer.id, &peer.home), gossip_view_of(self.home.config.id, home));
+        if self.now < peer.isolated_until {
+            (of_peer, of_home) = (PeerOverview::default(), PeerOverview::default());
         }
         self.feed_home(HomeInput::Keepers(vec![peer.id]))?;
         self.feed_peer(HomeInput::Clusters(clusters.to_vec()));
-        self.feed_peer(HomeInput::Others(of_home));
-        self.feed_home(HomeInput::Others(of_peer))
+        self.feed_peer(HomeInput::Peers(of_home));
+        self.feed_home(HomeInput::Peers(of_peer))
     }
 
     /// Performs the chore that waits for a converged fleet. Returns `false` if there is none.
@@ -95,26 +96,26 @@ impl World {
         self.log.line(self.now, format_args!("at rest: {kind:?}"));
         peer.accepted = Some(accepted_by(home));
         if kind == Chore::SecondHome {
-            peer.deaf_until = self.now + DEAF_FOR;
+            peer.isolated_until = self.now + ISOLATED_FOR;
             let (id, mut out) = (peer.id, Vec::new());
-            peer.home.handle(now, HomeInput::Others(Others::default()), &mut out);
+            peer.home.handle(now, HomeInput::Peers(PeerOverview::default()), &mut out);
             for (uid, app) in home.apps() {
                 let mut spec = app.spec.clone();
                 spec.context.uid = AppUid(uid.0 | 1 << 124);
                 self.counts.second_homes += u64::from(peer.home.apply(now, wall, spec, &mut out).is_ok());
             }
-            self.carry_peer(id, out);
+            self.execute_peer_outputs(id, out);
             return Ok(true);
         }
         self.counts.restored_homes += 1;
         self.crash_home()?;
         self.drop_messages_of(self.home.config.id);
         self.home.disk = self.chores.backup.take().unwrap_or_default();
-        self.home.told.clear();
-        self.chores.went_back = true;
+        self.home.offered.clear();
+        self.chores.disk_restored = true;
         self.chores.home_is_alone = self.peer.take_if(|_| kind == Chore::HomeBackupAlone).is_some();
         if self.chores.home_is_alone {
-            self.oracle.take_budgets_from(&self.home.disk);
+            self.oracle.restore_budgets_from(&self.home.disk);
             self.delay_a_site();
         }
         Ok(true)
@@ -134,7 +135,7 @@ impl World {
 
     /// Describes a failure to converge, if any. The later home must have given way, and the first must have
     /// exactly the applications it had accepted.
-    pub(crate) fn homes_unsettled(&self) -> Option<String> {
+    pub(crate) fn unconverged_homes(&self) -> Option<String> {
         let (peer, has) = (self.peer.as_ref()?, accepted_by(self.home.home.as_ref()?));
         if let Some((uid, app)) = peer.home.apps().next() {
             return Some(format!("the second home still has {} as {uid:?}", app.spec.context.name));

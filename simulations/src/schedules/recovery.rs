@@ -1,9 +1,9 @@
 //! Crashes and restarts. Recovered state is checked against the messages sent before the crash.
 
-use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, Written};
+use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
 use codeco_placement::home::{Home, HomeInput};
 use codeco_placement::lead::Lead;
-use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact, Upkeep};
+use codeco_placement::ledger::{Ledger, LedgerInput, Maintenance, RuntimeFact};
 use codeco_protocol::ids::Incarnation;
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::units::BootTime;
@@ -26,7 +26,7 @@ impl World {
         let host = &mut self.nodes[node];
         host.life += 1;
         host.tick_at = None;
-        host.heard = codeco_protocol::token::Term::default();
+        host.known_term = codeco_protocol::token::Term::default();
         let (config, fresh) = (host.config.clone(), Incarnation(1));
         let from_records = Ledger::recover(config.clone(), &host.disk, fresh).0;
         let snapshot = from_records.snapshot();
@@ -57,7 +57,7 @@ impl World {
         let host = &mut self.nodes[node];
         host.config.first_nonce = first_nonce;
         let (ledger, out) = Ledger::recover(host.config.clone(), &host.disk, fresh);
-        for (replica, token) in &host.told {
+        for (replica, token) in &host.reported_commits {
             let there = ledger.entries().any(|(id, entry)| {
                 id == replica
                     && matches!(entry.slot.held, Some((held, HeldPhase::Committed | HeldPhase::Stopping)) if held == *token)
@@ -80,14 +80,14 @@ impl World {
             .map(|process| (process.workload.replica.clone(), process.workload.token))
             .collect();
         self.log.line(self.now, format_args!("{:?} agent starts", self.nodes[node].config.id));
-        self.carry_ledger(node, out)?;
+        self.execute_ledger_outputs(node, out)?;
         self.feed_ledger(node, LedgerInput::Capacity { capacity, foreign })?;
         self.feed_ledger(node, LedgerInput::Listed(running))?;
         for (replica, token) in ready {
             self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })?;
         }
-        if !self.stormy {
-            self.set_upkeep(node, Upkeep::Open)?;
+        if !self.faults_active {
+            self.set_maintenance(node, Maintenance::Open)?;
         }
         Ok(())
     }
@@ -97,7 +97,7 @@ impl World {
         let now = self.read_clock(node);
         let Some(elector) = self.electors[node].elector.take() else { return Ok(()) };
         self.counts.elector_crashes += 1;
-        self.counts.lead_crashes += u64::from(elector.leads(now));
+        self.counts.lead_crashes += u64::from(elector.is_leading(now));
         self.log.line(self.now, format_args!("{:?} elector crashes", self.nodes[node].config.id));
         let host = &mut self.electors[node];
         host.life += 1;
@@ -107,7 +107,7 @@ impl World {
         let revived = Elector::recover(host.config.clone(), &host.disk, Incarnation(1), BootTime(0));
         let snapshot = revived.map(|(revived, _)| revived.snapshot()).unwrap_or_default();
         if !host.disk.is_empty() {
-            self.same_elector(host, &snapshot, "its snapshot")?;
+            self.check_elector_snapshot(host, &snapshot, "its snapshot")?;
         }
         if self.rng.u8(..) < 64 && !self.electors[node].disk.is_empty() {
             self.counts.compactions += 1;
@@ -118,17 +118,17 @@ impl World {
         Ok(())
     }
 
-    fn same_elector(
+    fn check_elector_snapshot(
         &self,
         host: &ElectorHost,
         snapshot: &[ElectionRecord],
         whose: &str,
     ) -> Result<(), Violation> {
         let read = |journal: &[ElectionRecord]| {
-            let written = Written::read(journal);
+            let written = RecoveredJournal::read(journal);
             written.map(|w| {
                 let lead = Lead::recover(host.config.lead.clone(), &w.records);
-                (w.life, w.promised, w.last, w.electorate, lead)
+                (w.incarnation, w.promised, w.last, w.electorate, lead)
             })
         };
         let (from_records, from_snapshot) = (read(&host.disk), read(snapshot));
@@ -153,7 +153,7 @@ impl World {
             restored.map_err(|error| Violation::of(Invariant::Journal, format!("{error}")))?;
         host.elector = Some(elector);
         self.log.line(self.now, format_args!("{:?} elector starts", self.nodes[node].config.id));
-        self.carry_elector(node, out)?;
+        self.execute_elector_outputs(node, out)?;
         self.feed_elector(node, ElectorInput::Tick)
     }
 
@@ -162,7 +162,7 @@ impl World {
         let cluster = self.nodes[node].cluster;
         let Some(elector) = &self.electors[node].elector else { return Ok(()) };
         let lead = elector.lead();
-        for (replica, mandate) in &self.clusters[cluster].told {
+        for (replica, mandate) in &self.clusters[cluster].accepted_mandates {
             let there = lead.mandates().any(|(id, m)| id == replica && m.mandate >= *mandate);
             check(there, Invariant::Durable, || {
                 format!("a lead said Accepted of {replica} mandate {}; the next one: {lead:?}", mandate.0)
@@ -205,7 +205,7 @@ impl World {
         }
         self.home.config.first_revision = self.now << 16;
         let home = Home::recover(self.home.config.clone(), &self.home.disk);
-        for ((replica, mandate), term) in &self.home.told {
+        for ((replica, mandate), term) in &self.home.offered {
             let there = home.apps().any(|(uid, app)| {
                 let key = (replica.service.clone(), replica.index);
                 let mut held =
@@ -218,7 +218,7 @@ impl World {
         }
         self.home.home = Some(home);
         self.log.line(self.now, format_args!("home starts"));
-        if !self.stormy {
+        if !self.faults_active {
             for cluster in 0..self.clusters.len() {
                 self.set_cluster_drained(cluster, false)?;
             }
@@ -241,7 +241,7 @@ impl World {
         for host in &self.electors {
             let Some(elector) = &host.elector else { continue };
             self.counts.recoveries += 1;
-            self.same_elector(host, &elector.snapshot(), "the live one")?;
+            self.check_elector_snapshot(host, &elector.snapshot(), "the live one")?;
         }
         if let Some(home) = &self.home.home {
             self.counts.recoveries += 1;

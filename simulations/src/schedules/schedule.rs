@@ -16,9 +16,9 @@ const CONVERGES_WITHIN: u64 = 60_000_000;
 /// copies, for this long.
 const ALONE_FOR: u64 = 25_000_000;
 /// Interval between convergence checks.
-const LOOK: u64 = 500_000;
+const CHECK_INTERVAL: u64 = 500_000;
 /// Number of consecutive checks that must pass.
-const LOOKS: u32 = 6;
+const CHECKS_REQUIRED: u32 = 6;
 
 /// The result of a run without violations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,8 +58,8 @@ pub(crate) fn search(seed: u64) -> Result<Outcome, Box<Failure>> {
 
 fn run_with(seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
     let mut world = World::new(seed, log);
-    world.prepare_chore(Chore::of(seed));
-    let played = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
+    world.prepare_chore(Chore::for_seed(seed));
+    let played = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));
     let violation = match played {
         Ok(Ok(converged_after_us)) => {
             let digest = digest(&world);
@@ -71,8 +71,8 @@ fn run_with(seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
     Err(Box::new(Failure { seed, violation, tail: world.log.into_tail() }))
 }
 
-fn play(world: &mut World) -> Result<u64, Violation> {
-    let mut faults_end = world.rng.u64(8_000_000..30_000_000) + world.chores.slack();
+fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
+    let mut faults_end = world.rng.u64(8_000_000..30_000_000) + world.chores.extra_fault_time();
     world.begin(faults_end);
     let mut settled = 0;
     while let Some((at, event)) = world.queue.pop(u64::MAX) {
@@ -85,21 +85,21 @@ fn play(world: &mut World) -> Result<u64, Violation> {
         if world.chores.home_is_alone && at > faults_end + ALONE_FOR {
             return Ok(0);
         }
-        match world.unsettled().or_else(|| world.homes_unsettled()) {
+        match world.find_unconverged().or_else(|| world.unconverged_homes()) {
             None => settled += 1,
             Some(what) if at > faults_end + CONVERGES_WITHIN => {
                 return Err(Violation::of(Invariant::Converges, what));
             }
             Some(_) => settled = 0,
         }
-        if settled == LOOKS {
+        if settled == CHECKS_REQUIRED {
             world.compare_snapshots()?;
             if !world.chore_at_rest()? {
                 return Ok(at - faults_end);
             }
             (faults_end, settled) = (at, 0);
         }
-        world.after(LOOK, Event::Inspect);
+        world.after(CHECK_INTERVAL, Event::Inspect);
     }
     Err(Violation::of(Invariant::Converges, "nothing happens any more"))
 }

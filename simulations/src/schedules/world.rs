@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding};
+use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_journal};
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::home::{ClusterFacts, HomeConfig, HomeInput};
 use codeco_placement::lead::{Lead, LeadConfig};
@@ -21,13 +21,13 @@ use crate::engine::log::EventLog;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::{Runtime, State};
 use crate::schedules::apps::Users;
-use crate::schedules::chores::Chores;
+use crate::schedules::chores::ChoreState;
 use crate::schedules::counts::Counts;
 use crate::schedules::event::Event;
 use crate::schedules::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member};
 use crate::schedules::network::Network;
 use crate::schedules::oracle::Oracle;
-use crate::schedules::peer::Peer;
+use crate::schedules::peer::PeerHome;
 
 /// The age at which a summary no longer shows that its lead is reachable.
 const SUMMARY_AGE_MAX: u64 = 3_000_000;
@@ -49,10 +49,10 @@ pub(crate) struct World {
     pub(crate) oracle: Oracle,
     pub(crate) counts: Counts,
     /// True during the fault phase.
-    pub(crate) stormy: bool,
+    pub(crate) faults_active: bool,
     pub(crate) disk_losses_left: u32,
-    pub(crate) chores: Chores,
-    pub(crate) peer: Option<Peer>,
+    pub(crate) chores: ChoreState,
+    pub(crate) peer: Option<PeerHome>,
     pub(crate) machines: BTreeMap<MemberId, usize>,
 }
 
@@ -66,7 +66,7 @@ impl World {
             clusters.push(ClusterHost {
                 name: cluster_name(cluster),
                 summaries: 0,
-                told: std::collections::BTreeSet::new(),
+                accepted_mandates: std::collections::BTreeSet::new(),
                 last_lead: None,
             });
             // Some clusters replace a silent voter quickly.
@@ -92,7 +92,7 @@ impl World {
             life: 0,
             tick_at: None,
             view: BTreeMap::new(),
-            told: BTreeMap::new(),
+            offered: BTreeMap::new(),
         };
         Self {
             network: Network::new(&mut rng),
@@ -108,10 +108,10 @@ impl World {
             users: Users::default(),
             oracle: Oracle::default(),
             counts: Counts::default(),
-            stormy: true,
+            faults_active: true,
             disk_losses_left: 2,
             machines,
-            chores: Chores::default(),
+            chores: ChoreState::default(),
             peer: None,
         }
     }
@@ -126,7 +126,7 @@ impl World {
             self.after(100_000, Event::Summarize { node });
         }
         self.after(0, Event::HomeStart { life: 0 });
-        self.after(200_000, Event::LookAround);
+        self.after(200_000, Event::RefreshClusters);
         self.after(800_000, Event::User);
         self.after(2_000_000, Event::Fault);
         self.after(faults_end, Event::FaultsEnd);
@@ -152,7 +152,7 @@ impl World {
 
     pub(crate) fn send_as(&mut self, sender: MemberId, from: usize, to: MemberId, message: &ControlMessage) {
         let Some(&machine) = self.machines.get(&to) else { return };
-        let fate = self.network.fate(from, machine, &mut self.rng);
+        let fate = self.network.plan_delivery(from, machine, &mut self.rng);
         self.counts.cut += u64::from(fate.cut);
         self.counts.delayed += u64::from(fate.held_up);
         self.counts.lost += u64::from(fate.arrivals.is_empty() && !fate.cut);
@@ -204,17 +204,17 @@ impl World {
             Event::GuardFires { node, boot } => self.guard_fires(node, boot),
             Event::GuardKills { node, boot } => self.guard_kills(node, boot),
             Event::Announce { node } => self.announce(node),
-            Event::Hears { node, term, electorate } => self.hears(node, term, electorate),
+            Event::LeadAnnounced { node, term, electorate } => self.on_lead_announced(node, term, electorate),
             Event::Summarize { node } => self.summarize(node),
-            Event::Summary { number, sent, facts } => self.summary(number, sent, facts),
-            Event::LookAround => {
-                self.after(1_000_000, Event::LookAround);
-                self.look_around()
+            Event::Summary { number, sent, facts } => self.on_summary(number, sent, facts),
+            Event::RefreshClusters => {
+                self.after(1_000_000, Event::RefreshClusters);
+                self.refresh_clusters()
             }
-            Event::User => self.user(),
+            Event::User => self.user_request(),
             Event::ReleaseBrake { node } => self.release_brake(node),
-            Event::Chore => self.chore(),
-            Event::Fault => self.fault(),
+            Event::Chore => self.step_chore(),
+            Event::Fault => self.inject_fault(),
             Event::Heal { from, to } => {
                 self.network.heal(from, to);
                 Ok(())
@@ -239,7 +239,7 @@ impl World {
                 let sender = self.machines.get(&from).and_then(|machine| self.nodes.get(*machine));
                 let input = match sender.map(|node| self.clusters[node.cluster].name.clone()) {
                     Some(cluster) => HomeInput::Message { from, cluster, message },
-                    None => HomeInput::Copy { from, message },
+                    None => HomeInput::Backup { from, message },
                 };
                 if to == self.home.config.id {
                     return self.feed_home(input);
@@ -268,9 +268,9 @@ impl World {
         process.state = State::Running;
         self.log.line(self.now, format_args!("{:?} runs {replica} {token}", self.nodes[node].config.id));
         self.check_started(node, &replica, token)?;
-        if let Some(told) = told.filter(|_| !self.chores.went_back) {
+        if let Some(told) = told.filter(|_| !self.chores.disk_restored) {
             self.counts.handed_over += u64::from(told.as_ref().is_some_and(|told| told.fresh));
-            self.oracle.told(&replica, token, told.as_ref())?;
+            self.oracle.check_checkpoint(&replica, token, told.as_ref())?;
         }
         let span = self.rng.u64(1_000..800_000);
         self.after(span, Event::ProcessReady { node, process: id });
@@ -282,7 +282,7 @@ impl World {
             return Ok(());
         };
         process.state = State::Ready;
-        self.oracle.serves(&process.workload.replica);
+        self.oracle.on_serving(&process.workload.replica);
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
         self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })
     }
@@ -290,7 +290,7 @@ impl World {
     fn process_stops(&mut self, node: usize, replica: ReplicaId, token: Token) -> Result<(), Violation> {
         let left = self.nodes[node].runtime.stopped(&replica, token);
         self.log.line(self.now, format_args!("{:?} stopped {replica} {token}", self.nodes[node].config.id));
-        let fact = left.map_or(RuntimeFact::Stopped, RuntimeFact::Left);
+        let fact = left.map_or(RuntimeFact::Stopped, RuntimeFact::Checkpointed);
         self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact })
     }
 
@@ -324,7 +324,8 @@ impl World {
         self.plan_for_drained_nodes(node)?;
         let now = self.read_clock(node);
         let host = &mut self.electors[node];
-        let Some(lead) = host.elector.as_ref().filter(|e| e.leads(now)).and_then(|e| e.in_office()) else {
+        let Some(lead) = host.elector.as_ref().filter(|e| e.is_leading(now)).and_then(|e| e.elected_lead())
+        else {
             return Ok(());
         };
         let cluster = &mut self.clusters[self.nodes[node].cluster];
@@ -348,47 +349,54 @@ impl World {
             traits: lead.traits(),
         };
         let (number, sent) = (cluster.summaries, self.now);
-        for span in self.network.fate(node, self.home_machine(), &mut self.rng).arrivals {
+        for span in self.network.plan_delivery(node, self.home_machine(), &mut self.rng).arrivals {
             self.after(span, Event::Summary { number, sent, facts: facts.clone() });
         }
         Ok(())
     }
 
-    fn summary(&mut self, number: u64, sent: u64, facts: ClusterFacts) -> Result<(), Violation> {
+    fn on_summary(&mut self, number: u64, sent: u64, facts: ClusterFacts) -> Result<(), Violation> {
         let name = facts.name.clone();
         let newer = |known: &(u64, u64, ClusterFacts)| (known.2.term, known.0) < (facts.term, number);
         if self.home.view.get(&name).is_none_or(newer) {
             self.home.view.insert(name, (number, sent, facts));
         }
-        self.look_around()
+        self.refresh_clusters()
     }
 
     /// Announces a lead to the nodes of its cluster, in place of gossip.
     fn announce(&mut self, node: usize) -> Result<(), Violation> {
         self.after(200_000, Event::Announce { node });
         let now = self.read_clock(node);
-        let Some(elector) = self.electors[node].elector.as_ref().filter(|e| e.leads(now)) else {
+        let Some(elector) = self.electors[node].elector.as_ref().filter(|e| e.is_leading(now)) else {
             return Ok(());
         };
-        let Some((lead, electorate)) = elector.in_office().zip(elector.electorate()) else { return Ok(()) };
+        let Some((lead, electorate)) = elector.elected_lead().zip(elector.electorate()) else {
+            return Ok(());
+        };
         let (term, electorate) = (lead.term(), electorate.clone());
         let cluster = self.nodes[node].cluster;
         for to in 0..self.nodes.len() {
             if self.nodes[to].cluster != cluster {
                 continue;
             }
-            for span in self.network.fate(node, to, &mut self.rng).arrivals {
-                self.after(span, Event::Hears { node: to, term, electorate: electorate.clone() });
+            for span in self.network.plan_delivery(node, to, &mut self.rng).arrivals {
+                self.after(span, Event::LeadAnnounced { node: to, term, electorate: electorate.clone() });
             }
         }
         Ok(())
     }
 
-    fn hears(&mut self, node: usize, term: Term, electorate: Electorate) -> Result<(), Violation> {
-        self.feed_elector(node, ElectorInput::Heard { term, electorate })?;
+    fn on_lead_announced(
+        &mut self,
+        node: usize,
+        term: Term,
+        electorate: Electorate,
+    ) -> Result<(), Violation> {
+        self.feed_elector(node, ElectorInput::GossipedElectorate { term, electorate })?;
         let host = &mut self.nodes[node];
-        if host.ledger.is_some() && host.heard < term {
-            host.heard = term;
+        if host.ledger.is_some() && host.known_term < term {
+            host.known_term = term;
             self.feed_ledger(node, LedgerInput::LeadIs(term.owner))?;
         }
         Ok(())
@@ -399,13 +407,13 @@ impl World {
         let of_cluster = (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster);
         let leading = of_cluster.filter_map(|node| {
             let elector = self.electors[node].elector.as_ref()?;
-            let lead = elector.in_office().filter(|_| elector.leads(self.read_clock(node)))?;
+            let lead = elector.elected_lead().filter(|_| elector.is_leading(self.read_clock(node)))?;
             Some((node, lead))
         });
         leading.max_by_key(|(_, lead)| lead.term())
     }
 
-    fn look_around(&mut self) -> Result<(), Violation> {
+    fn refresh_clusters(&mut self) -> Result<(), Violation> {
         let now = self.now;
         let list = self.home.view.values().map(|(_, sent, facts)| ClusterFacts {
             age: Micros(now - sent),
@@ -425,7 +433,7 @@ fn cluster_name(cluster: u32) -> ClusterName {
 
 fn elector_host(config: ElectorConfig, founds: bool) -> ElectorHost {
     let voter = Voter { member: config.lead.id, incarnation: Incarnation(1) };
-    let disk = if founds { founding(voter, Vec::new()) } else { Vec::new() };
+    let disk = if founds { founding_journal(voter, Vec::new()) } else { Vec::new() };
     ElectorHost { config, elector: None, disk, life: 0, tick_at: None }
 }
 
@@ -453,8 +461,8 @@ fn node_host(number: u32, cluster: u32, lease: LeaseConfig, rng: &mut fastrand::
         life: 0,
         boot: 0,
         tick_at: None,
-        told: std::collections::BTreeSet::new(),
-        heard: Term::default(),
+        reported_commits: std::collections::BTreeSet::new(),
+        known_term: Term::default(),
     }
 }
 

@@ -8,13 +8,13 @@ use codeco_placement::takeover::Takeover;
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::token::Term;
 
-use crate::message::{Order, Try, node_id, small, term};
+use crate::message::{Order, PackedToken, node_id, term, to_u8};
 
 /// A packed [`Slot`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct PackedSlot {
-    pub(crate) held: Option<(Try, HeldPhase)>,
-    pub(crate) closed: Option<Try>,
+    pub(crate) held: Option<(PackedToken, HeldPhase)>,
+    pub(crate) closed: Option<PackedToken>,
 }
 
 impl PackedSlot {
@@ -22,11 +22,11 @@ impl PackedSlot {
     pub(crate) fn with<R>(&mut self, step: impl FnOnce(&mut Slot) -> R) -> R {
         let mut slot = Slot {
             held: self.held.map(|(what, phase)| (what.token(), phase)),
-            closed: self.closed.map(Try::token),
+            closed: self.closed.map(PackedToken::token),
         };
         let result = step(&mut slot);
-        self.held = slot.held.map(|(token, phase)| (Try::of(token), phase));
-        self.closed = slot.closed.map(Try::of);
+        self.held = slot.held.map(|(token, phase)| (PackedToken::of(token), phase));
+        self.closed = slot.closed.map(PackedToken::of);
         result
     }
 }
@@ -73,7 +73,7 @@ impl PackedStage {
 
 /// The status of one node in a lead's [`Takeover`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Heard {
+enum TakeoverStatus {
     Silent,
     WaitedOut,
     Reported,
@@ -81,21 +81,21 @@ enum Heard {
 
 /// A packed [`Takeover`] of the two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct PackedTakeover([Heard; 2]);
+pub(crate) struct PackedTakeover([TakeoverStatus; 2]);
 
 impl PackedTakeover {
     /// Neither node has reported.
-    pub(crate) const BEGUN: Self = Self([Heard::Silent; 2]);
+    pub(crate) const BEGUN: Self = Self([TakeoverStatus::Silent; 2]);
     /// Both nodes have reported.
-    pub(crate) const DONE: Self = Self([Heard::Reported; 2]);
+    pub(crate) const DONE: Self = Self([TakeoverStatus::Reported; 2]);
 
     pub(crate) fn get(self) -> Takeover {
         let mut takeover = Takeover::of([node_id(0), node_id(1)]);
         for (node, heard) in (0..).zip(self.0) {
             match heard {
-                Heard::Silent => {}
-                Heard::WaitedOut => takeover.waited_out(node_id(node)),
-                Heard::Reported => takeover.reported(node_id(node)),
+                TakeoverStatus::Silent => {}
+                TakeoverStatus::WaitedOut => takeover.on_waited_out(node_id(node)),
+                TakeoverStatus::Reported => takeover.on_reported(node_id(node)),
             }
         }
         takeover
@@ -106,11 +106,11 @@ impl PackedTakeover {
         step(&mut takeover);
         for (node, heard) in (0..).zip(&mut self.0) {
             *heard = if takeover.silent().any(|silent| silent == node_id(node)) {
-                Heard::Silent
+                TakeoverStatus::Silent
             } else if takeover.has_reported(node_id(node)) {
-                Heard::Reported
+                TakeoverStatus::Reported
             } else {
-                Heard::WaitedOut
+                TakeoverStatus::WaitedOut
             };
         }
     }
@@ -135,7 +135,7 @@ impl PackedMandate {
     pub(crate) fn with<R>(&mut self, step: impl FnOnce(&mut MandateRule) -> R) -> R {
         let mut rule = self.get();
         let result = step(&mut rule);
-        self.offered_to = rule.offered_to.map(|term| small(term.number));
+        self.offered_to = rule.offered_to.map(|term| to_u8(term.number));
         self.returned = rule.returned;
         result
     }
@@ -145,6 +145,6 @@ impl PackedMandate {
 pub(crate) fn with_term<R>(number: &mut u8, step: impl FnOnce(&mut Term) -> R) -> R {
     let mut raised = term(*number);
     let result = step(&mut raised);
-    *number = small(raised.number);
+    *number = to_u8(raised.number);
     result
 }

@@ -5,7 +5,7 @@
 //! successor may do so only after the home has answered the successor itself. The last lease of a dead lead
 //! runs to its end.
 
-use codeco_placement::contact::{ClusterContact, HomeContact, Patience};
+use codeco_placement::contact::{ClusterContact, ContactMargins, HomeContact};
 use codeco_protocol::units::{BootTime, Micros};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
@@ -13,7 +13,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 const LIMIT: Micros = Micros(3);
 const LEASE: u64 = 2;
 /// A slow clock misses one tick in four.
-const PATIENCE: Patience = Patience { drift_ppm: 250_000, margin: Micros(1) };
+const PATIENCE: ContactMargins = ContactMargins { drift_ppm: 250_000, margin: Micros(1) };
 const TICKS_PER_LAG: u64 = 4;
 /// A node's lease, plus drift, plus one tick until the lead acts.
 const ALLOWANCE: Micros = Micros(LEASE + 1 + 1);
@@ -35,7 +35,7 @@ enum Weakness {
     /// A new lead assumes that the home has just answered.
     SuccessorAssumes,
     /// An answer does not report that the mandate was given away.
-    LossNotTold,
+    LossNotReported,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -70,7 +70,7 @@ enum Action {
     Answers { nonce: u64 },
     AnswerArrives { nonce: u64 },
     LeadDies,
-    SuccessorTakesOffice,
+    SuccessorElected,
     GivesAway,
 }
 
@@ -124,7 +124,7 @@ impl Model for Contacts {
         if state.alive {
             actions.push(Action::LeadDies);
         } else if state.leads < 2 {
-            actions.push(Action::SuccessorTakesOffice);
+            actions.push(Action::SuccessorElected);
         }
         let patience = match self.weakness {
             Some(Weakness::AllowanceForgotten) => state.home.silent_at(LIMIT),
@@ -151,15 +151,15 @@ impl Model for Contacts {
                 s.lead_acts();
             }
             Action::Asks => {
-                s.contact.ask(BootTime(s.clock()), s.asked, Micros(0));
+                s.contact.try_request(BootTime(s.clock()), s.asked, Micros(0));
                 s.asked += 1;
             }
             Action::Answers { nonce } => {
                 if s.answers.iter().any(|(known, _)| *known == nonce) {
                     return None;
                 }
-                s.home.answered(BootTime(s.now), ALLOWANCE);
-                let told = s.given_away && self.weakness != Some(Weakness::LossNotTold);
+                s.home.on_answer_sent(BootTime(s.now), ALLOWANCE);
+                let told = s.given_away && self.weakness != Some(Weakness::LossNotReported);
                 s.answers.push((nonce, told));
             }
             Action::AnswerArrives { nonce } => {
@@ -167,25 +167,25 @@ impl Model for Contacts {
                 if self.weakness == Some(Weakness::CountedFromReceipt) {
                     let now = BootTime(s.clock());
                     let mut counted = ClusterContact::default();
-                    counted.ask(now, nonce, Micros(0));
-                    if s.contact.answered(nonce) {
-                        counted.answered(nonce);
+                    counted.try_request(now, nonce, Micros(0));
+                    if s.contact.on_answer(nonce) {
+                        counted.on_answer(nonce);
                         s.contact = counted;
                     }
                     s.void |= void;
-                } else if s.contact.answered(nonce) {
+                } else if s.contact.on_answer(nonce) {
                     s.void |= void;
                 }
                 s.lead_acts();
             }
             Action::LeadDies => s.alive = false,
-            Action::SuccessorTakesOffice => {
+            Action::SuccessorElected => {
                 s.alive = true;
                 s.leads += 1;
                 s.contact = ClusterContact::default();
                 if self.weakness == Some(Weakness::SuccessorAssumes) {
-                    s.contact.ask(BootTime(s.clock()), 99, Micros(0));
-                    s.contact.answered(99);
+                    s.contact.try_request(BootTime(s.clock()), 99, Micros(0));
+                    s.contact.on_answer(99);
                 }
                 s.lead_acts();
             }
@@ -204,7 +204,7 @@ impl Model for Contacts {
     }
 }
 
-fn search_whole(horizon: u64) {
+fn search_exhaustively(horizon: u64) {
     let checker = Contacts { weakness: None, horizon }
         .checker()
         .finish_when(HasDiscoveries::AnyFailures)
@@ -222,13 +222,13 @@ fn search_whole(horizon: u64) {
 
 #[test]
 fn cluster_truly_counted_has_stopped_a_replica_before_its_home_gives_it_away() {
-    search_whole(SHORT);
+    search_exhaustively(SHORT);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn cluster_truly_counted_for_longer_has_stopped_a_replica_before_its_home_gives_it_away() {
-    search_whole(LONG);
+    search_exhaustively(LONG);
 }
 
 #[ignore = "full tier: .ci/run"]
@@ -238,7 +238,7 @@ fn each_weakened_count_of_silence_gives_two_copies() {
         Weakness::CountedFromReceipt,
         Weakness::AllowanceForgotten,
         Weakness::SuccessorAssumes,
-        Weakness::LossNotTold,
+        Weakness::LossNotReported,
     ] {
         let model = Contacts { weakness: Some(weakness), horizon: SHORT };
         let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use codeco_placement::election::electorate::{Electorate, Role, Voter};
-use codeco_placement::election::office::Office;
-use codeco_placement::election::voter::{Ballot, Position};
+use codeco_placement::election::electorate::{Electorate, Voter, VoterRole};
+use codeco_placement::election::quorum::QuorumTracker;
+use codeco_placement::election::voter::{Position, VoterState};
 use codeco_placement::lease::LeaseConfig;
 use codeco_protocol::ids::{Incarnation, MemberId};
 use codeco_protocol::token::Term;
@@ -51,7 +51,7 @@ pub(crate) struct Elections {
 
 /// A message between voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Letter {
+pub(crate) enum VoterMessage {
     Ask { to: usize, term: Term, nonce: u64, last: Position },
     Granted { from: usize, term: Term, nonce: u64 },
     Put { to: usize, at: Position, records: u8 },
@@ -60,12 +60,12 @@ pub(crate) enum Letter {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Agent {
-    ballot: Ballot,
+    ballot: VoterState,
     /// One bit for the record of each term.
     records: u8,
     /// The records in the snapshot of this agent's current leadership.
     snapshot: u8,
-    office: Option<Office>,
+    leadership: Option<QuorumTracker>,
     renewed: u8,
     gone: bool,
 }
@@ -75,7 +75,7 @@ struct Agent {
 pub(crate) struct ElectionState {
     now: u64,
     agents: [Agent; 3],
-    letters: BTreeSet<Letter>,
+    messages: BTreeSet<VoterMessage>,
     restarts: u8,
     disk_lost: bool,
     /// The committed records: all those that have had effects.
@@ -86,13 +86,13 @@ pub(crate) struct ElectionState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ElectionAction {
     Tick,
-    Stands(usize),
+    RunsForElection(usize),
     Renews(usize),
     Installs(usize),
     Appends(usize),
     Restarts(usize),
     LosesDisk(usize),
-    Arrives(Letter),
+    Arrives(VoterMessage),
 }
 
 fn voter(at: usize) -> Voter {
@@ -110,8 +110,8 @@ fn bit(term: Term) -> u8 {
 
 fn electorate() -> Electorate {
     Electorate::of_one(voter(0))
-        .with(voter(1), Role::Member)
-        .and_then(|two| two.with(voter(2), Role::Witness))
+        .with(voter(1), VoterRole::Member)
+        .and_then(|two| two.with(voter(2), VoterRole::Witness))
         .unwrap_or_else(|error| panic!("{error}"))
 }
 
@@ -121,40 +121,40 @@ impl ElectionState {
     }
 
     fn leads(&self, at: usize) -> bool {
-        self.agents[at].office.as_ref().is_some_and(|office| self.clock() < office.lease_until())
+        self.agents[at].leadership.as_ref().is_some_and(|office| self.clock() < office.lease_until())
     }
 
     fn acts(&self, at: usize) -> bool {
-        self.agents[at].office.as_ref().is_some_and(|office| office.may_act(self.clock()))
+        self.agents[at].leadership.as_ref().is_some_and(|office| office.may_act(self.clock()))
     }
 
-    fn asks(&mut self, at: usize) {
+    fn request_votes(&mut self, at: usize) {
         let now = self.clock();
         let agent = &mut self.agents[at];
         let last = agent.ballot.last();
-        let Some(office) = &mut agent.office else { return };
+        let Some(office) = &mut agent.leadership else { return };
         let term = office.term();
         if agent.ballot.grant(now, term, last, &LEASE).is_ok() {
-            let nonce = office.ask(now, voter(at));
-            office.granted(voter(at), nonce, LEASE.duration);
+            let nonce = office.start_request(now, voter(at));
+            office.on_granted(voter(at), nonce, LEASE.duration);
         }
         for to in VOTERS.into_iter().filter(|to| *to != at) {
-            let nonce = office.ask(now, voter(to));
-            self.letters.insert(Letter::Ask { to, term, nonce, last });
+            let nonce = office.start_request(now, voter(to));
+            self.messages.insert(VoterMessage::Ask { to, term, nonce, last });
         }
     }
 
-    fn puts(&mut self, at: usize, position: Position, records: u8) {
+    fn replicate(&mut self, at: usize, position: Position, records: u8) {
         let agent = &mut self.agents[at];
-        if agent.ballot.take(position).is_err() {
+        if agent.ballot.accept(position).is_err() {
             return;
         }
         agent.records = records;
-        if let Some(office) = &mut agent.office {
-            office.stored(voter(at), position);
+        if let Some(office) = &mut agent.leadership {
+            office.on_stored(voter(at), position);
         }
         for to in VOTERS.into_iter().filter(|to| *to != at) {
-            self.letters.insert(Letter::Put { to, at: position, records });
+            self.messages.insert(VoterMessage::Put { to, at: position, records });
         }
     }
 }
@@ -163,44 +163,44 @@ impl Elections {
     pub(crate) const ONE_LEAD: &'static str = "at most one lead has a lease";
     pub(crate) const NOTHING_LOST: &'static str = "a lead knows every committed record";
 
-    fn arrives(&self, state: &mut ElectionState, letter: Letter) {
+    fn deliver(&self, state: &mut ElectionState, message: VoterMessage) {
         let now = state.clock();
-        match letter {
-            Letter::Ask { to, term, nonce, last } => {
+        match message {
+            VoterMessage::Ask { to, term, nonce, last } => {
                 let ballot = &mut state.agents[to].ballot;
                 let last = match self.weakness {
                     Some(ElectionWeakness::RecordsNotCompared) => last.max(ballot.last()),
                     _ => last,
                 };
                 if ballot.grant(now, term, last, &LEASE).is_ok() {
-                    state.letters.insert(Letter::Granted { from: to, term, nonce });
+                    state.messages.insert(VoterMessage::Granted { from: to, term, nonce });
                 }
             }
-            Letter::Granted { from, term, nonce } => {
-                let Some(office) = &mut state.agents[owner(term)].office else { return };
+            VoterMessage::Granted { from, term, nonce } => {
+                let Some(office) = &mut state.agents[owner(term)].leadership else { return };
                 if office.term() == term {
                     let nonce = match self.weakness {
                         // As if the vote had been requested only now.
-                        Some(ElectionWeakness::CountedFromReceipt) => office.ask(now, voter(from)),
+                        Some(ElectionWeakness::CountedFromReceipt) => office.start_request(now, voter(from)),
                         _ => nonce,
                     };
-                    office.granted(voter(from), nonce, LEASE.duration);
+                    office.on_granted(voter(from), nonce, LEASE.duration);
                 }
             }
-            Letter::Put { to, at, records } => {
+            VoterMessage::Put { to, at, records } => {
                 let agent = &mut state.agents[to];
                 let before = agent.ballot.last();
-                if let Ok(last) = agent.ballot.take(at) {
+                if let Ok(last) = agent.ballot.accept(at) {
                     if last > before {
                         agent.records = records;
                     }
-                    state.letters.insert(Letter::Stored { from: to, at: last });
+                    state.messages.insert(VoterMessage::Stored { from: to, at: last });
                 }
             }
-            Letter::Stored { from, at } => {
+            VoterMessage::Stored { from, at } => {
                 let agent = &mut state.agents[owner(at.term)];
-                let Some(office) = &mut agent.office else { return };
-                office.stored(voter(from), at);
+                let Some(office) = &mut agent.leadership else { return };
+                office.on_stored(voter(from), at);
                 if office.term() == at.term && office.may_act(now) {
                     state.committed |= match office.committed() {
                         Some(0) => agent.snapshot,
@@ -217,59 +217,60 @@ impl Elections {
         let now = state.clock();
         match action {
             ElectionAction::Tick => state.now += 1,
-            ElectionAction::Stands(at) => {
+            ElectionAction::RunsForElection(at) => {
                 let term = state.agents[at].ballot.promised().next_for(voter(at).member);
                 // Each life uses different nonces.
                 let life = u64::from(state.restarts) + u64::from(state.disk_lost);
                 let nonce = term.number * 100 + life * 10;
-                state.agents[at].office = Some(Office::new(term, electorate(), nonce));
+                state.agents[at].leadership = Some(QuorumTracker::new(term, electorate(), nonce));
                 state.agents[at].renewed = 0;
-                state.asks(at);
+                state.request_votes(at);
             }
             ElectionAction::Renews(at) => {
                 state.agents[at].renewed += 1;
-                state.asks(at);
+                state.request_votes(at);
             }
             ElectionAction::Installs(at) => {
                 let records = state.agents[at].records;
                 state.agents[at].snapshot = records;
                 let term = state.agents[at].ballot.promised();
-                state.puts(at, Position { term, sequence: 0 }, records);
+                state.replicate(at, Position { term, sequence: 0 }, records);
             }
             ElectionAction::Appends(at) => {
-                let Some(position) = state.agents[at].office.as_mut().map(Office::append) else {
+                let Some(position) = state.agents[at].leadership.as_mut().map(QuorumTracker::append) else {
                     return state;
                 };
                 let records = state.agents[at].records | bit(position.term);
-                state.puts(at, position, records);
+                state.replicate(at, position, records);
             }
             ElectionAction::Restarts(at) => {
                 state.restarts += 1;
                 let agent = &mut state.agents[at];
-                agent.office = None;
+                agent.leadership = None;
                 let clock = match self.weakness {
                     // As if it had restarted a lease ago.
                     Some(ElectionWeakness::NoSitOut) => BootTime(now.0.saturating_sub(LEASE.wait_out().0)),
                     _ => now,
                 };
-                agent.ballot = Ballot::recovered(agent.ballot.promised(), agent.ballot.last(), clock, &LEASE);
+                agent.ballot =
+                    VoterState::recovered(agent.ballot.promised(), agent.ballot.last(), clock, &LEASE);
             }
             ElectionAction::LosesDisk(at) => {
                 state.disk_lost = true;
                 let agent = &mut state.agents[at];
-                agent.office = None;
+                agent.leadership = None;
                 agent.records = 0;
-                agent.ballot = Ballot::admitted();
+                agent.ballot = VoterState::admitted();
                 // The new incarnation is a different voter, and does not vote until it is admitted.
                 agent.gone = self.weakness != Some(ElectionWeakness::LostDiskStillVotes);
             }
-            ElectionAction::Arrives(letter) => self.arrives(&mut state, letter),
+            ElectionAction::Arrives(letter) => self.deliver(&mut state, letter),
         }
         state
     }
 
     /// Formats a counterexample as numbered actions.
-    pub(crate) fn told(&self, path: stateright::Path<ElectionState, ElectionAction>) -> String {
+    pub(crate) fn format_path(&self, path: stateright::Path<ElectionState, ElectionAction>) -> String {
         (1..).zip(path.into_actions()).map(|(number, action)| format!("  {number}. {action:?}\n")).collect()
     }
 }
@@ -280,17 +281,17 @@ impl Model for Elections {
 
     fn init_states(&self) -> Vec<ElectionState> {
         let agent = Agent {
-            ballot: Ballot::admitted(),
+            ballot: VoterState::admitted(),
             records: 0,
             snapshot: 0,
-            office: None,
+            leadership: None,
             renewed: 0,
             gone: false,
         };
         vec![ElectionState {
             now: 1,
             agents: [agent.clone(), agent.clone(), agent],
-            letters: BTreeSet::new(),
+            messages: BTreeSet::new(),
             restarts: 0,
             disk_lost: false,
             committed: 0,
@@ -306,9 +307,9 @@ impl Model for Elections {
             // By symmetry, the first term always belongs to n0.
             let in_turn = next.number == 2 || at == 0;
             if !agent.gone && !state.leads(at) && may_stand && in_turn {
-                actions.push(ElectionAction::Stands(at));
+                actions.push(ElectionAction::RunsForElection(at));
             }
-            if let Some(office) = &agent.office {
+            if let Some(office) = &agent.leadership {
                 if agent.renewed < self.bounds.renewals && office.term() == agent.ballot.promised() {
                     actions.push(ElectionAction::Renews(at));
                 }
@@ -330,11 +331,11 @@ impl Model for Elections {
                 actions.push(ElectionAction::LosesDisk(at));
             }
         }
-        for letter in &state.letters {
+        for letter in &state.messages {
             let to = match letter {
-                Letter::Ask { to, .. } | Letter::Put { to, .. } => *to,
-                Letter::Granted { term, .. } => owner(*term),
-                Letter::Stored { at, .. } => owner(at.term),
+                VoterMessage::Ask { to, .. } | VoterMessage::Put { to, .. } => *to,
+                VoterMessage::Granted { term, .. } => owner(*term),
+                VoterMessage::Stored { at, .. } => owner(at.term),
             };
             if !state.agents[to].gone {
                 actions.push(ElectionAction::Arrives(*letter));

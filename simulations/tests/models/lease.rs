@@ -18,7 +18,7 @@ const TICKS_PER_LAG: u64 = 1_000_000 / CONFIG.drift_ppm;
 const FIRST_NONCE: u64 = 7;
 const ASKS_MAX: u64 = 2;
 /// The time at which a lead with a successor loses its own lease.
-const OFFICE_ENDS: u64 = 4;
+const LEADERSHIP_ENDS: u64 = 4;
 
 /// The lead that waits out the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl LeaseState {
     /// allowed.
     pub(crate) fn runs(&self) -> bool {
         self.node.until() > BootTime(0)
-            && (self.node.holds(self.node_clock()) || self.overdue < CONFIG.margin.0)
+            && (self.node.is_valid(self.node_clock()) || self.overdue < CONFIG.margin.0)
     }
 }
 
@@ -105,7 +105,7 @@ impl Leases {
     pub(crate) fn initial(&self) -> LeaseState {
         let assumed = match self.waiter {
             Waiter::SameLead => 0,
-            Waiter::Successor => OFFICE_ENDS,
+            Waiter::Successor => LEADERSHIP_ENDS,
         };
         LeaseState {
             now: 1,
@@ -121,27 +121,27 @@ impl Leases {
         }
     }
 
-    fn in_office(&self, state: &LeaseState) -> bool {
+    fn is_leading(&self, state: &LeaseState) -> bool {
         match self.waiter {
             Waiter::SameLead => !state.placed_elsewhere,
-            Waiter::Successor => state.now < OFFICE_ENDS,
+            Waiter::Successor => state.now < LEADERSHIP_ENDS,
         }
     }
 
     fn may_place(&self, state: &LeaseState) -> bool {
-        let in_time = self.waiter == Waiter::SameLead || state.now >= OFFICE_ENDS;
+        let in_time = self.waiter == Waiter::SameLead || state.now >= LEADERSHIP_ENDS;
         in_time && state.lead.is_waited_out(BootTime(state.now), &self.counted)
     }
 
     fn horizon(&self) -> u64 {
-        OFFICE_ENDS + 2 * CONFIG.wait_out().0
+        LEADERSHIP_ENDS + 2 * CONFIG.wait_out().0
     }
 
     pub(crate) fn step(&self, before: &LeaseState, action: LeaseAction) -> LeaseState {
         let mut state = before.clone();
         match action {
             LeaseAction::Tick { missed } => {
-                let held = state.node.holds(state.node_clock());
+                let held = state.node.is_valid(state.node_clock());
                 state.overdue = if held { 0 } else { (state.overdue + 1).min(CONFIG.margin.0) };
                 state.now += 1;
                 if missed {
@@ -153,13 +153,13 @@ impl Leases {
             }
             LeaseAction::NodeAsks => {
                 let clock = state.node_clock();
-                state.node.ask(clock);
+                state.node.start_request(clock);
                 state.asked += 1;
             }
             LeaseAction::LeadChecksItsLease => state.checked = true,
             LeaseAction::LeadGrants { nonce } => {
                 if self.waiter == Waiter::SameLead && self.weakness != Some(LeaseWeakness::AnswerNotNoted) {
-                    state.lead.answered(BootTime(state.now));
+                    state.lead.on_grant_sent(BootTime(state.now));
                 }
                 state.granted.push(nonce);
                 state.granted.sort_unstable();
@@ -173,11 +173,11 @@ impl Leases {
                     // As if the lease had been requested only now.
                     Some(LeaseWeakness::CountedFromReceipt) => {
                         let clock = state.node_clock();
-                        state.node.ask(clock)
+                        state.node.start_request(clock)
                     }
                     _ => nonce,
                 };
-                state.node.granted(nonce, duration);
+                state.node.on_granted(nonce, duration);
             }
             LeaseAction::PlacedElsewhere => state.placed_elsewhere = true,
         }
@@ -239,10 +239,10 @@ impl Model for Leases {
             actions.push(LeaseAction::NodeAsks);
         }
         let paused = self.weakness == Some(LeaseWeakness::CheckedBeforeTheReply);
-        if paused && self.in_office(state) && !state.checked {
+        if paused && self.is_leading(state) && !state.checked {
             actions.push(LeaseAction::LeadChecksItsLease);
         }
-        let believes = if paused { state.checked } else { self.in_office(state) };
+        let believes = if paused { state.checked } else { self.is_leading(state) };
         for nonce in FIRST_NONCE..FIRST_NONCE + state.asked {
             if believes && !state.granted.contains(&nonce) {
                 actions.push(LeaseAction::LeadGrants { nonce });

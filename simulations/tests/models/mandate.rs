@@ -4,7 +4,7 @@
 //! offers mandate 2 to cluster B, which runs the replica at once. A has two nodes, and one may lose its disk.
 //! The end of a lease is a single event here («waited out»); its timing is checked in [`crate::lease`].
 
-use codeco_placement::slot::Verdict;
+use codeco_placement::slot::OrderOutcome;
 use codeco_protocol::messages::HeldPhase;
 use stateright::{Model, Property};
 
@@ -66,11 +66,11 @@ pub(crate) struct Mandates {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     HomeOffers { term: u8 },
-    HomeHears { declined: u8 },
-    LeadTakesOffice { term: u8 },
+    HomeReceives { declined: u8 },
+    LeadElected { term: u8 },
     LeadWaitsOut { term: u8, node: u8 },
     LeadReserves { term: u8, node: u8, life: u8 },
-    LeadHears { term: u8, message: Message },
+    LeadReceives { term: u8, message: Message },
     LeadDeclines { term: u8 },
     LeadAdmits { term: u8, node: u8 },
     NodeGets { message: Message },
@@ -83,7 +83,7 @@ impl Mandates {
     pub(crate) const AFTER_DISK_LOSS: &'static str = "runs after the disk was lost";
 
     /// Returns the state after `action`, and the node's answer if the action delivered an order.
-    pub(crate) fn step(&self, before: &State, action: Action) -> (State, Option<Verdict>) {
+    pub(crate) fn step(&self, before: &State, action: Action) -> (State, Option<OrderOutcome>) {
         let mut state = before.clone();
         let weakness = self.weakness;
         let mut verdict = None;
@@ -91,18 +91,18 @@ impl Mandates {
             Action::HomeOffers { term } => {
                 state.home_offers(term);
             }
-            Action::HomeHears { declined } => state.home_hears_declined(declined, weakness),
-            Action::LeadTakesOffice { term } => state.lead_takes_office(term, weakness),
+            Action::HomeReceives { declined } => state.home_handles_declined(declined, weakness),
+            Action::LeadElected { term } => state.lead_elected(term, weakness),
             Action::LeadWaitsOut { term, node } => state.lead_waits_out(term, node),
             Action::LeadReserves { term, node, life } => {
                 state.lead_reserves(term, node, life, weakness);
             }
-            Action::LeadHears { term, message } => match message {
-                Message::Reserved(what) => state.lead_hears_reserved(term, what),
-                Message::Closed { node, what } => state.lead_hears_closed(term, node, what),
+            Action::LeadReceives { term, message } => match message {
+                Message::Reserved(what) => state.lead_handles_reserved(term, what),
+                Message::Closed { node, what } => state.lead_handles_closed(term, node, what),
                 Message::Report { node, life, held, .. } => {
                     let held = held.map(|what| Order { what, node, life });
-                    state.lead_hears_report(term, held, node, life, weakness);
+                    state.lead_handles_report(term, held, node, life, weakness);
                 }
                 _ => {}
             },
@@ -118,16 +118,16 @@ impl Mandates {
             Action::NodeLosesDisk => state.node_loses_disk(),
         }
         if self.weakness.is_none() {
-            state.tidy(&self.bounds);
+            state.canonicalise(&self.bounds);
         }
         (state, verdict)
     }
 
     fn actions_of_lead(&self, state: &State, term: u8, actions: &mut Vec<Action>) {
         let lead = &state.leads[usize::from(term) - 1];
-        if !lead.in_office {
-            if state.leads[usize::from(term) - 2].in_office {
-                actions.push(Action::LeadTakesOffice { term });
+        if !lead.elected {
+            if state.leads[usize::from(term) - 2].elected {
+                actions.push(Action::LeadElected { term });
             }
             return;
         }
@@ -138,7 +138,7 @@ impl Mandates {
             let open =
                 lead.stage.order().is_some_and(|order| order.node == node) && lead.stage.get().may_run();
             let asks = lead.takeover.is_silent(node)
-                || (self.bounds.waits_after_commit && (open || lead.doomed[at].is_some()));
+                || (self.bounds.waits_after_commit && (open || lead.to_revoke[at].is_some()));
             let may_wait = if has_lease {
                 state.nodes[at].wait_outs < self.bounds.wait_outs
             } else {
@@ -169,12 +169,12 @@ impl Mandates {
     fn deliveries(state: &State, actions: &mut Vec<Action>) {
         for &message in &state.sent {
             match message {
-                Message::Declined { term } => actions.push(Action::HomeHears { declined: term }),
-                Message::Reserved(what) => actions.push(Action::LeadHears { term: what.term, message }),
-                Message::Report { term, .. } => actions.push(Action::LeadHears { term, message }),
+                Message::Declined { term } => actions.push(Action::HomeReceives { declined: term }),
+                Message::Reserved(what) => actions.push(Action::LeadReceives { term: what.term, message }),
+                Message::Report { term, .. } => actions.push(Action::LeadReceives { term, message }),
                 Message::Closed { .. } => {
-                    let in_office = (1..).zip(&state.leads).filter(|(_, lead)| lead.in_office);
-                    actions.extend(in_office.map(|(term, _)| Action::LeadHears { term, message }));
+                    let in_office = (1..).zip(&state.leads).filter(|(_, lead)| lead.elected);
+                    actions.extend(in_office.map(|(term, _)| Action::LeadReceives { term, message }));
                 }
                 Message::Offer { .. } => {}
                 Message::Fence { .. } | Message::Reserve(_) | Message::Commit(_) | Message::Grant { .. } => {
@@ -195,7 +195,7 @@ impl Model for Mandates {
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for (term, lead) in (1..).zip(&state.leads) {
-            if lead.in_office && !state.was_sent(&Message::Offer { term }) {
+            if lead.elected && !state.was_sent(&Message::Offer { term }) {
                 actions.push(Action::HomeOffers { term });
             }
             self.actions_of_lead(state, term, actions);

@@ -7,12 +7,12 @@ use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
 /// The part of a token that varies in this model. There is one home with one epoch, and cluster A knows only
 /// mandate 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Try {
+pub(crate) struct PackedToken {
     pub(crate) term: u8,
     pub(crate) attempt: u8,
 }
 
-impl Try {
+impl PackedToken {
     pub(crate) fn token(self) -> Token {
         Token {
             epoch: Epoch { number: 1, owner: MemberId(9) },
@@ -23,7 +23,7 @@ impl Try {
     }
 
     pub(crate) fn of(token: Token) -> Self {
-        Self { term: small(token.term.number), attempt: small(token.attempt.0) }
+        Self { term: to_u8(token.term.number), attempt: to_u8(token.attempt.0) }
     }
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn term(number: u8) -> Term {
     Term { number: number.into(), owner: MemberId(if number == 0 { 0 } else { 100 + u128::from(number) }) }
 }
 
-pub(crate) fn small<N: TryInto<u8>>(number: N) -> u8 {
+pub(crate) fn to_u8<N: TryInto<u8>>(number: N) -> u8 {
     number.try_into().unwrap_or_else(|_| panic!("numbers of the model are small"))
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn node_id(node: u8) -> MemberId {
 /// An attempt on one incarnation of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Order {
-    pub(crate) what: Try,
+    pub(crate) what: PackedToken,
     pub(crate) node: u8,
     pub(crate) life: u8,
 }
@@ -59,9 +59,9 @@ impl Order {
 
     pub(crate) fn of(placement: Placement) -> Self {
         Self {
-            what: Try::of(placement.token),
-            node: small(placement.node.0),
-            life: small(placement.incarnation.0),
+            what: PackedToken::of(placement.token),
+            node: to_u8(placement.node.0),
+            life: to_u8(placement.incarnation.0),
         }
     }
 }
@@ -77,36 +77,36 @@ pub(crate) enum Message {
     Fence { term: u8, node: u8 },
     /// Node → lead: the node follows this term and has promised `held`. Also stands for a lease request,
     /// which carries the same data.
-    Report { term: u8, node: u8, life: u8, held: Option<Try> },
+    Report { term: u8, node: u8, life: u8, held: Option<PackedToken> },
     /// Lead → node.
     Reserve(Order),
     /// Node → lead.
-    Reserved(Try),
+    Reserved(PackedToken),
     /// Lead → node.
     Commit(Order),
     /// Node → lead: the node does not run this attempt and never will.
-    Closed { node: u8, what: Try },
+    Closed { node: u8, what: PackedToken },
     /// Lead → node: grants a lease to this incarnation, except for the revoked attempts. It is valid only
     /// until the node is waited out again, as the lease model shows. `asked` is the node's term at the time
     /// of its request.
-    Grant { term: u8, asked: u8, node: u8, life: u8, wait_outs: u8, revoke: Tries },
+    Grant { term: u8, asked: u8, node: u8, life: u8, wait_outs: u8, revoke: PackedTokenSet },
 }
 
 /// A set of attempts, as a bit mask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub(crate) struct Tries(u16);
+pub(crate) struct PackedTokenSet(u16);
 
-impl Tries {
+impl PackedTokenSet {
     const ATTEMPTS: u8 = 4;
 
-    pub(crate) fn insert(&mut self, what: Try) {
+    pub(crate) fn insert(&mut self, what: PackedToken) {
         self.0 |= 1 << (what.term * Self::ATTEMPTS + what.attempt);
     }
 
-    pub(crate) fn iter(self) -> impl Iterator<Item = Try> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = PackedToken> {
         (0..16)
             .filter(move |bit| self.0 & (1 << bit) != 0)
-            .map(|bit| Try { term: bit / Self::ATTEMPTS, attempt: bit % Self::ATTEMPTS })
+            .map(|bit| PackedToken { term: bit / Self::ATTEMPTS, attempt: bit % Self::ATTEMPTS })
     }
 
     pub(crate) fn is_empty(self) -> bool {

@@ -1,11 +1,11 @@
 //! The nodes of the mandate model: the production slot rule, surrounded by terms, incarnations and leases.
 
-use codeco_placement::slot::{Slot, Verdict};
+use codeco_placement::slot::{OrderOutcome, Slot};
 use codeco_protocol::messages::HeldPhase;
 
 use crate::compact::{PackedSlot, PackedStage, PackedTakeover, with_term};
 use crate::mandate::{Bounds, Weakness};
-use crate::message::{Message, Order, Try, term};
+use crate::message::{Message, Order, PackedToken, term};
 use crate::parties::{Node, State};
 
 impl State {
@@ -14,7 +14,7 @@ impl State {
         order: Order,
         commit: bool,
         weakness: Option<Weakness>,
-    ) -> Option<Verdict> {
+    ) -> Option<OrderOutcome> {
         let node = &mut self.nodes[usize::from(order.node)];
         if order.life != node.life && weakness != Some(Weakness::NoIncarnation) {
             self.send(Message::Closed { node: order.node, what: order.what });
@@ -23,12 +23,12 @@ impl State {
         if !node.admitted {
             return None;
         }
-        let (after, verdict) = ask(*node, order.what, commit);
+        let (after, verdict) = apply_order(*node, order.what, commit);
         *node = after;
         self.forget(order.node, weakness);
         match verdict {
-            Verdict::Done | Verdict::Again if commit => {}
-            Verdict::Done | Verdict::Again => {
+            OrderOutcome::Done | OrderOutcome::Duplicate if commit => {}
+            OrderOutcome::Done | OrderOutcome::Duplicate => {
                 // A lead that has moved on would ignore the answer, now or later. It is omitted to reduce the
                 // state space.
                 let lead = &self.leads[usize::from(order.what.term) - 1];
@@ -36,8 +36,8 @@ impl State {
                     self.send(Message::Reserved(order.what));
                 }
             }
-            Verdict::Stale(_) if weakness != Some(Weakness::StaleIsRefused) => {}
-            Verdict::Closed(_) | Verdict::Stale(_) => {
+            OrderOutcome::Stale(_) if weakness != Some(Weakness::StaleIsRefused) => {}
+            OrderOutcome::Closed(_) | OrderOutcome::Stale(_) => {
                 self.send(Message::Closed { node: order.node, what: order.what });
             }
         }
@@ -80,11 +80,11 @@ impl State {
                     let verdict = slot.order_close(seen, term(number), what.token());
                     // The runtime confirms the stop at once, because a copy whose lease has ended is not
                     // running.
-                    slot.stopped(what.token());
+                    slot.on_stopped(what.token());
                     verdict
                 })
             });
-            if !matches!(verdict, Verdict::Stale(_)) {
+            if !matches!(verdict, OrderOutcome::Stale(_)) {
                 closed.push(Message::Closed { node: at, what });
             }
         }
@@ -100,7 +100,7 @@ impl State {
     pub(crate) fn reservation_expires(&mut self, at: u8, weakness: Option<Weakness>) {
         let node = &mut self.nodes[usize::from(at)];
         if let Some((what, HeldPhase::Reserved)) = node.slot.held {
-            node.slot.with(|slot: &mut Slot| slot.stopped(what.token()));
+            node.slot.with(|slot: &mut Slot| slot.on_stopped(what.token()));
         }
         self.forget(at, weakness);
     }
@@ -121,7 +121,7 @@ impl State {
 
     /// Drops messages and state that can no longer have any effect, so that equivalent states merge. The
     /// production rule decides whether an order is stale.
-    pub(crate) fn tidy(&mut self, bounds: &Bounds) {
+    pub(crate) fn canonicalise(&mut self, bounds: &Bounds) {
         let nodes = self.nodes;
         let keeps_disk = |node: u8| node == 1 || self.disk_lost || !bounds.disk_loss;
         self.sent.retain(|message| match *message {
@@ -135,14 +135,14 @@ impl State {
                 let node = &nodes[usize::from(order.node)];
                 let old = order.what.term < node.term && order.life == node.life && keeps_disk(order.node);
                 !(old
-                    && [true, false]
-                        .iter()
-                        .all(|commit| matches!(ask(*node, order.what, *commit).1, Verdict::Stale(_))))
+                    && [true, false].iter().all(|commit| {
+                        matches!(apply_order(*node, order.what, *commit).1, OrderOutcome::Stale(_))
+                    }))
             }
             _ => true,
         });
         for lead in &mut self.leads {
-            if lead.takeover != PackedTakeover::DONE && lead.in_office && lead.takeover.get().is_complete() {
+            if lead.takeover != PackedTakeover::DONE && lead.elected && lead.takeover.get().is_complete() {
                 lead.takeover = PackedTakeover::DONE;
             }
         }
@@ -161,7 +161,7 @@ impl State {
 }
 
 /// Applies the production slot rule to an order.
-fn ask(mut node: Node, what: Try, commit: bool) -> (Node, Verdict) {
+fn apply_order(mut node: Node, what: PackedToken, commit: bool) -> (Node, OrderOutcome) {
     let Node { slot, term, .. } = &mut node;
     let verdict = with_term(term, |term| {
         slot.with(|slot| match commit {

@@ -6,7 +6,7 @@ use codeco_protocol::messages::HeldPhase;
 
 use crate::compact::{PackedMandate, PackedSlot, PackedStage, PackedTakeover};
 use crate::mandate::Weakness;
-use crate::message::{Message, Order, Tries, Try, node_id, term};
+use crate::message::{Message, Order, PackedToken, PackedTokenSet, node_id, term};
 
 /// Number of successive leads.
 const TERMS: usize = 2;
@@ -30,7 +30,7 @@ impl Node {
         self.leased && matches!(self.slot.held, Some((_, HeldPhase::Committed | HeldPhase::Stopping)))
     }
 
-    pub(crate) fn promised(&self) -> Option<Try> {
+    pub(crate) fn promised(&self) -> Option<PackedToken> {
         self.slot.held.filter(|(_, phase)| *phase != HeldPhase::Reserved).map(|(what, _)| what)
     }
 }
@@ -38,7 +38,7 @@ impl Node {
 /// A lead of cluster A.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Lead {
-    pub(crate) in_office: bool,
+    pub(crate) elected: bool,
     pub(crate) takeover: PackedTakeover,
     pub(crate) stage: PackedStage,
     /// Number of the last attempt.
@@ -46,29 +46,29 @@ pub(crate) struct Lead {
     pub(crate) declined: bool,
     /// For each node, an unwanted copy that it may be running. It must be revoked before anything else is
     /// decided.
-    pub(crate) doomed: [Option<Try>; 2],
+    pub(crate) to_revoke: [Option<PackedToken>; 2],
     /// For each node, an attempt that was waited out but not confirmed closed. It does not run, but the node
     /// may still try to run it.
-    pub(crate) unclosed: [Option<Try>; 2],
+    pub(crate) unclosed: [Option<PackedToken>; 2],
 }
 
 impl Lead {
-    const AWAY: Self = Self {
-        in_office: false,
+    const NOT_ELECTED: Self = Self {
+        elected: false,
         takeover: PackedTakeover::BEGUN,
         stage: PackedStage::Idle,
         attempts: 0,
         declined: false,
-        doomed: [None; 2],
+        to_revoke: [None; 2],
         unclosed: [None; 2],
     };
 
     /// Returns `true` if the lead may answer offers and open attempts.
     pub(crate) fn may_decide(&self) -> bool {
-        self.in_office
+        self.elected
             && self.takeover.get().is_complete()
             && !self.declined
-            && self.doomed.iter().all(Option::is_none)
+            && self.to_revoke.iter().all(Option::is_none)
     }
 }
 
@@ -95,8 +95,8 @@ impl State {
             leased: true,
             wait_outs: 0,
         };
-        let mut leads = [Lead::AWAY; TERMS];
-        leads[0] = Lead { in_office: true, takeover: PackedTakeover::DONE, ..Lead::AWAY };
+        let mut leads = [Lead::NOT_ELECTED; TERMS];
+        leads[0] = Lead { elected: true, takeover: PackedTakeover::DONE, ..Lead::NOT_ELECTED };
         let mut state = Self {
             home: PackedMandate::default(),
             other_runs: false,
@@ -129,7 +129,7 @@ impl State {
 
     /// Returns `true` if this lead still has its own lease, because no later one has been elected.
     pub(crate) fn is_latest(&self, number: u8) -> bool {
-        self.leads[number.into()..].iter().all(|later| !later.in_office)
+        self.leads[number.into()..].iter().all(|later| !later.elected)
     }
 
     // The home.
@@ -142,24 +142,24 @@ impl State {
         offered
     }
 
-    pub(crate) fn home_hears_declined(&mut self, by: u8, weakness: Option<Weakness>) {
+    pub(crate) fn home_handles_declined(&mut self, by: u8, weakness: Option<Weakness>) {
         let speaks = match weakness {
             Some(Weakness::DeclineOfAnOlderLeadIsFinal) => self.home.get().offered_to.unwrap_or_default(),
             _ => term(by),
         };
-        self.home.with(|rule| rule.handed_back(speaks));
+        self.home.with(|rule| rule.on_handed_back(speaks));
         // Cluster B runs the replica at once, which is the worst case.
         self.other_runs = self.home.get().may_go_elsewhere();
     }
 
     // Leads.
 
-    pub(crate) fn lead_takes_office(&mut self, number: u8, weakness: Option<Weakness>) {
+    pub(crate) fn lead_elected(&mut self, number: u8, weakness: Option<Weakness>) {
         let takeover = match weakness {
             Some(Weakness::DecidesBeforeTakeover) => PackedTakeover::DONE,
             _ => PackedTakeover::BEGUN,
         };
-        *self.lead(number) = Lead { in_office: true, takeover, ..Lead::AWAY };
+        *self.lead(number) = Lead { elected: true, takeover, ..Lead::NOT_ELECTED };
         for node in 0..2 {
             self.send(Message::Fence { term: number, node });
         }
@@ -173,12 +173,12 @@ impl State {
             self.nodes[at].wait_outs += 1;
         }
         let lead = self.lead(number);
-        lead.takeover.with(|takeover| takeover.waited_out(node_id(node)));
+        lead.takeover.with(|takeover| takeover.on_waited_out(node_id(node)));
         let open = lead.stage;
-        if lead.stage.with(|stage| stage.waited_out(node_id(node))) && open.get().may_run() {
+        if lead.stage.with(|stage| stage.on_waited_out(node_id(node))) && open.get().may_run() {
             lead.unclosed[at] = open.order().map(|order| order.what);
         }
-        if let Some(doomed) = lead.doomed[at].take() {
+        if let Some(doomed) = lead.to_revoke[at].take() {
             lead.unclosed[at] = Some(doomed);
         }
         self.drop_overtaken(number);
@@ -192,7 +192,7 @@ impl State {
         weakness: Option<Weakness>,
     ) -> bool {
         let lead = self.lead(number);
-        let what = Try { term: number, attempt: lead.attempts + 1 };
+        let what = PackedToken { term: number, attempt: lead.attempts + 1 };
         let order = Order { what, node, life };
         if weakness == Some(Weakness::RetriesElsewhereAfterCommit) {
             lead.stage = PackedStage::Idle;
@@ -206,9 +206,9 @@ impl State {
         opened
     }
 
-    pub(crate) fn lead_hears_reserved(&mut self, number: u8, what: Try) {
+    pub(crate) fn lead_handles_reserved(&mut self, number: u8, what: PackedToken) {
         let lead = self.lead(number);
-        if lead.stage.with(|stage| stage.reserved(what.token()))
+        if lead.stage.with(|stage| stage.on_reserved(what.token()))
             && let Some(order) = lead.stage.order()
         {
             self.send(Message::Commit(order));
@@ -227,10 +227,10 @@ impl State {
         });
     }
 
-    pub(crate) fn lead_hears_closed(&mut self, number: u8, node: u8, what: Try) {
+    pub(crate) fn lead_handles_closed(&mut self, number: u8, node: u8, what: PackedToken) {
         let lead = self.lead(number);
-        lead.stage.with(|stage| stage.closed(what.token()));
-        for list in [&mut lead.doomed, &mut lead.unclosed] {
+        lead.stage.with(|stage| stage.on_closed(what.token()));
+        for list in [&mut lead.to_revoke, &mut lead.unclosed] {
             let entry = &mut list[usize::from(node)];
             *entry = entry.filter(|open| *open != what);
         }
@@ -246,7 +246,7 @@ impl State {
     }
 
     /// Handles a node's report of its promises, which is also a lease request.
-    pub(crate) fn lead_hears_report(
+    pub(crate) fn lead_handles_report(
         &mut self,
         number: u8,
         held: Option<Order>,
@@ -256,24 +256,31 @@ impl State {
     ) {
         let at = usize::from(node);
         let lead = self.lead(number);
-        lead.takeover.with(|takeover| takeover.reported(node_id(node)));
+        lead.takeover.with(|takeover| takeover.on_reported(node_id(node)));
         if let Some(order) = held {
             let taken = !lead.declined && lead.stage.with(|stage| stage.adopt(order.placement()));
             if taken {
                 lead.unclosed[at] = lead.unclosed[at].filter(|open| *open != order.what);
             } else if lead.unclosed[at] != Some(order.what) {
-                lead.doomed[at] = Some(order.what);
+                lead.to_revoke[at] = Some(order.what);
             }
         }
         self.drop_overtaken(number);
         self.grant(number, held.map(|order| order.what), node, life, weak);
     }
 
-    fn grant(&mut self, number: u8, listed: Option<Try>, node: u8, life: u8, weakness: Option<Weakness>) {
+    fn grant(
+        &mut self,
+        number: u8,
+        listed: Option<PackedToken>,
+        node: u8,
+        life: u8,
+        weakness: Option<Weakness>,
+    ) {
         let lead = *self.lead(number);
         let wanted = lead.stage.order().filter(|order| order.node == node).map(|order| order.what);
-        let mut revoke = Tries::default();
-        let mut know = |what: Try| {
+        let mut revoke = PackedTokenSet::default();
+        let mut know = |what: PackedToken| {
             if Some(what) != wanted {
                 revoke.insert(what);
             }
@@ -292,7 +299,7 @@ impl State {
         }
         // This lease starts any copy that waits for it, so no other copy may be unreported or awaiting
         // revocation.
-        let elsewhere = lead.doomed[1 - usize::from(node)];
+        let elsewhere = lead.to_revoke[1 - usize::from(node)];
         let settled = (lead.takeover.get().is_complete() && elsewhere.is_none())
             || weakness == Some(Weakness::GrantsDuringTakeover);
         let of_use = !self.nodes[usize::from(node)].leased || !revoke.is_empty();
@@ -305,6 +312,13 @@ impl State {
     /// Answers the first lease request of a new incarnation, which knows no term and has promised nothing.
     pub(crate) fn lead_admits(&mut self, number: u8, node: u8) {
         let Node { life, wait_outs, .. } = self.nodes[usize::from(node)];
-        self.send(Message::Grant { term: number, asked: 0, node, life, wait_outs, revoke: Tries::default() });
+        self.send(Message::Grant {
+            term: number,
+            asked: 0,
+            node,
+            life,
+            wait_outs,
+            revoke: PackedTokenSet::default(),
+        });
     }
 }

@@ -1,9 +1,9 @@
 //! Describes a counterexample in words, with one numbered sentence per step.
 
-use codeco_placement::slot::Verdict;
+use codeco_placement::slot::OrderOutcome;
 
 use crate::mandate::{Action, Mandates, Weakness};
-use crate::message::{Message, Order, Try};
+use crate::message::{Message, Order, PackedToken};
 use crate::parties::{Node, State};
 
 impl Weakness {
@@ -49,12 +49,18 @@ impl Mandates {
         story
     }
 
-    fn sentence(&self, action: Action, before: &State, after: &State, verdict: Option<Verdict>) -> String {
+    fn sentence(
+        &self,
+        action: Action,
+        before: &State,
+        after: &State,
+        verdict: Option<OrderOutcome>,
+    ) -> String {
         match action {
             Action::HomeOffers { term } => {
                 format!("the home offers mandate 1 to cluster A, to the lead of term {term}")
             }
-            Action::HomeHears { declined } => {
+            Action::HomeReceives { declined } => {
                 let gone = after.home.get().may_go_elsewhere();
                 let then = if gone {
                     "and gives mandate 2 to cluster B, which runs it"
@@ -63,7 +69,7 @@ impl Mandates {
                 };
                 format!("the home hears that lead {declined} declined, {then}")
             }
-            Action::LeadTakesOffice { term } => {
+            Action::LeadElected { term } => {
                 format!("lead {term} takes office and tells both nodes; lead {} has not noticed", term - 1)
             }
             Action::LeadWaitsOut { term, node } if !before.is_latest(term) => {
@@ -83,7 +89,7 @@ impl Mandates {
                 };
                 format!("lead {term} asks n{node}{life} to reserve for attempt {attempt} of term {term}")
             }
-            Action::LeadHears { term, message } => lead_hears(term, message, before, after),
+            Action::LeadReceives { term, message } => describe_lead_input(term, message, before, after),
             Action::LeadDeclines { term } => format!("lead {term} declines mandate 1"),
             Action::LeadAdmits { term, node } => {
                 format!("lead {term} answers the first request of n{node}'s new life with a lease")
@@ -94,7 +100,13 @@ impl Mandates {
         }
     }
 
-    fn node_gets(&self, message: Message, before: &State, after: &State, verdict: Option<Verdict>) -> String {
+    fn node_gets(
+        &self,
+        message: Message,
+        before: &State,
+        after: &State,
+        verdict: Option<OrderOutcome>,
+    ) -> String {
         match message {
             Message::Reserve(order) => {
                 format!("n{} {}", order.node, self.answer(order, "sets resources aside for", verdict))
@@ -130,26 +142,26 @@ impl Mandates {
         }
     }
 
-    fn answer(&self, order: Order, done: &str, verdict: Option<Verdict>) -> String {
+    fn answer(&self, order: Order, done: &str, verdict: Option<OrderOutcome>) -> String {
         let what = name(order.what);
         match verdict {
-            Some(Verdict::Done) => format!("{done} {what}"),
-            Some(Verdict::Again) => format!("repeats its answer for {what}"),
-            Some(Verdict::Closed(_)) => format!("answers that {what} is closed"),
-            Some(Verdict::Stale(_)) if self.weakness == Some(Weakness::StaleIsRefused) => {
+            Some(OrderOutcome::Done) => format!("{done} {what}"),
+            Some(OrderOutcome::Duplicate) => format!("repeats its answer for {what}"),
+            Some(OrderOutcome::Closed(_)) => format!("answers that {what} is closed"),
+            Some(OrderOutcome::Stale(_)) if self.weakness == Some(Weakness::StaleIsRefused) => {
                 format!("refuses {what} (a repeated order), because its term is old")
             }
-            Some(Verdict::Stale(term)) => format!("answers that term {} is the one now", term.number),
+            Some(OrderOutcome::Stale(term)) => format!("answers that term {} is the one now", term.number),
             None => format!("answers that {what} was meant for an earlier life and is closed"),
         }
     }
 }
 
-fn name(what: Try) -> String {
+fn name(what: PackedToken) -> String {
     format!("attempt {} of term {}", what.attempt, what.term)
 }
 
-fn lead_hears(term: u8, message: Message, before: &State, after: &State) -> String {
+fn describe_lead_input(term: u8, message: Message, before: &State, after: &State) -> String {
     let lead = &after.leads[usize::from(term) - 1];
     match message {
         Message::Reserved(what) => match lead.stage.order() {

@@ -7,7 +7,7 @@ use crate::election::{ElectionBounds, ElectionWeakness, Elections};
 
 const SMALL: ElectionBounds = ElectionBounds { horizon: 3, renewals: 0, restarts: 0, disk_loss: false };
 
-fn search_whole(bounds: ElectionBounds) {
+fn search_exhaustively(bounds: ElectionBounds) {
     let checker = Elections { bounds, weakness: None }
         .checker()
         .finish_when(HasDiscoveries::AnyFailures)
@@ -17,7 +17,7 @@ fn search_whole(bounds: ElectionBounds) {
     let mut reached = checker.discoveries();
     for name in [Elections::ONE_LEAD, Elections::NOTHING_LOST] {
         if let Some(path) = reached.remove(name) {
-            panic!("not so: {name}\n{}", checker.model().told(path));
+            panic!("not so: {name}\n{}", checker.model().format_path(path));
         }
     }
     assert_eq!(reached.len(), 1, "a second lead acts, so the search has seen what it is for");
@@ -32,24 +32,24 @@ fn find(property: &'static str, bounds: ElectionBounds, weakness: ElectionWeakne
     let states = checker.unique_state_count();
     let path =
         checker.discovery(property).unwrap_or_else(|| panic!("{weakness:?}: nothing in {states} states"));
-    println!("{weakness:?}: not so: {property}\n{}", checker.model().told(path));
+    println!("{weakness:?}: not so: {property}\n{}", checker.model().format_path(path));
 }
 
 #[test]
 fn election_of_three_by_the_true_rules_has_one_lead_and_loses_nothing() {
-    search_whole(SMALL);
+    search_exhaustively(SMALL);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn election_with_a_lost_disk_has_one_lead_and_loses_nothing() {
-    search_whole(ElectionBounds { disk_loss: true, ..SMALL });
+    search_exhaustively(ElectionBounds { disk_loss: true, ..SMALL });
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn election_with_a_restart_has_one_lead_and_loses_nothing() {
-    search_whole(ElectionBounds { restarts: 1, ..SMALL });
+    search_exhaustively(ElectionBounds { restarts: 1, ..SMALL });
 }
 
 #[test]

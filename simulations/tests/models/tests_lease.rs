@@ -7,7 +7,7 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::lease::{CONFIG, LeaseWeakness, Leases, Waiter};
 
-fn search_whole(waiter: Waiter) {
+fn search_exhaustively(waiter: Waiter) {
     let checker = Leases { waiter, counted: CONFIG, weakness: None }
         .checker()
         .finish_when(HasDiscoveries::AnyFailures)
@@ -43,12 +43,12 @@ fn weakened(waiter: Waiter, weakness: LeaseWeakness) -> Leases {
 
 #[test]
 fn lease_truly_counted_is_over_before_its_lead_has_waited_it_out() {
-    search_whole(Waiter::SameLead);
+    search_exhaustively(Waiter::SameLead);
 }
 
 #[test]
 fn lease_truly_counted_is_over_before_a_successor_has_waited_it_out() {
-    search_whole(Waiter::Successor);
+    search_exhaustively(Waiter::Successor);
 }
 
 #[test]

@@ -19,7 +19,7 @@ const SHORT_DISK_LOSS: Bounds = Bounds { attempts: [2, 1], ..DISK_LOSS };
 const FEW_WAITING: Bounds = Bounds { attempts: [1, 1], ..WAITING };
 const FEW_DISK_LOSS: Bounds = Bounds { attempts: [1, 1], ..DISK_LOSS };
 
-fn search_whole(title: &str, bounds: Bounds, unreachable: &[&str]) {
+fn search_exhaustively(title: &str, bounds: Bounds, unreachable: &[&str]) {
     let started = Instant::now();
     let model = Mandates { bounds, weakness: None };
     let checker = model.checker().threads(2).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
@@ -59,7 +59,7 @@ fn find_double(weakness: Weakness, bounds: Bounds) -> String {
 
 #[test]
 fn true_rules_with_silent_nodes_never_run_two_copies() {
-    search_whole(
+    search_exhaustively(
         "nodes waited out after a Commit, one attempt each",
         FEW_WAITING,
         &[Mandates::AFTER_DISK_LOSS],
@@ -69,24 +69,24 @@ fn true_rules_with_silent_nodes_never_run_two_copies() {
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn true_rules_with_silent_nodes_and_second_attempts_never_run_two_copies() {
-    search_whole("nodes waited out after a Commit", WAITING, &[Mandates::AFTER_DISK_LOSS]);
+    search_exhaustively("nodes waited out after a Commit", WAITING, &[Mandates::AFTER_DISK_LOSS]);
 }
 
 #[test]
 fn true_rules_with_a_lost_disk_never_run_two_copies() {
-    search_whole("a lost disk, one attempt each", FEW_DISK_LOSS, &[]);
+    search_exhaustively("a lost disk, one attempt each", FEW_DISK_LOSS, &[]);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn true_rules_with_a_lost_disk_and_one_second_attempt_never_run_two_copies() {
-    search_whole("a lost disk, one attempt of the new lead", SHORT_DISK_LOSS, &[]);
+    search_exhaustively("a lost disk, one attempt of the new lead", SHORT_DISK_LOSS, &[]);
 }
 
 #[test]
 #[ignore = "long tier: .ci/run long"]
 fn long_true_rules_with_a_lost_disk_and_second_attempts_never_run_two_copies() {
-    search_whole("a lost disk, two attempts", DISK_LOSS, &[]);
+    search_exhaustively("a lost disk, two attempts", DISK_LOSS, &[]);
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub(super) struct Targets {
 impl Targets {
     pub(super) fn new<const W: usize>(state: &State<W>) -> Self {
         let mut targets = Self { ranges: Vec::with_capacity(state.replicas()), nodes: Vec::new() };
-        let rooms = state.rooms();
+        let rooms = state.max_free();
         for replica in 0..state.replicas() {
             let begin = targets.nodes.len();
             let most = LISTED.min(state.nodes() / 2);
@@ -25,7 +25,7 @@ impl Targets {
             targets.nodes.extend(there.take(most + 1).map(|node| node as u32));
             match targets.nodes.len() - begin {
                 // A replica that fits nowhere else has its origin as its only target.
-                0 => targets.nodes.push(state.home(replica) as u32),
+                0 => targets.nodes.push(state.origin(replica) as u32),
                 count if count > most => targets.nodes.truncate(begin),
                 _ => {}
             }

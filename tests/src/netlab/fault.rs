@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::tools::{forward_table, ip, load, run, script};
-use super::{Fates, Field, Forwarder, Lab, Machine, Manner, NET, Place};
-use crate::Trouble;
+use super::{Forwarder, Impairment, Lab, LabFleet, Machine, NET, PacketStats, Place};
+use crate::TestError;
 
 /// A process of the fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,7 +72,7 @@ pub enum Fault {
         /// The affected machines.
         of: Vec<Place>,
         /// The delay, jitter and other impairments.
-        manner: Manner,
+        impairment: Impairment,
     },
     /// A machine's router gets a new address and loses its NAT mappings.
     Renumbered {
@@ -114,7 +114,7 @@ enum Undo {
 
 /// An injected fault that has not been healed yet.
 #[derive(Debug)]
-pub struct Active {
+pub struct ActiveFault {
     /// The injected fault.
     pub fault: Fault,
     undo: Undo,
@@ -123,7 +123,7 @@ pub struct Active {
 impl Fault {
     /// The machines that the fault affects. Workloads on all other machines must continue undisturbed.
     #[must_use]
-    pub fn struck(&self) -> BTreeSet<Place> {
+    pub fn affected(&self) -> BTreeSet<Place> {
         match self {
             Self::Loss { of, .. } | Self::Cut { of, .. } | Self::NoUdp { of } => of.iter().copied().collect(),
             Self::Rate { of, .. } | Self::Slow { of, .. } => of.iter().copied().collect(),
@@ -153,25 +153,27 @@ impl Fault {
     /// Injects the fault.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub fn apply(self, field: &mut Field) -> Result<Active, Trouble> {
-        let undo = self.make(field)?;
-        Ok(Active { fault: self, undo })
+    /// [`TestError`].
+    pub fn apply(self, field: &mut LabFleet) -> Result<ActiveFault, TestError> {
+        let undo = self.inject(field)?;
+        Ok(ActiveFault { fault: self, undo })
     }
 
-    fn make(&self, field: &mut Field) -> Result<Undo, Trouble> {
+    fn inject(&self, field: &mut LabFleet) -> Result<Undo, TestError> {
         let lab = &field.lab;
         match self {
             Self::Loss { of, with, percent } => {
                 let some = format!("numgen random mod 100 < {percent} ");
-                lab.rules(&[lab.line(of, with, &some), lab.line(with, of, &some)].concat())
+                lab.rules(&[lab.drop_rule(of, with, &some), lab.drop_rule(with, of, &some)].concat())
             }
-            Self::OneWayCut { from, to } => lab.rules(&lab.line(from, to, "")),
-            Self::Cut { of, with } => lab.rules(&[lab.line(of, with, ""), lab.line(with, of, "")].concat()),
+            Self::OneWayCut { from, to } => lab.rules(&lab.drop_rule(from, to, "")),
+            Self::Cut { of, with } => {
+                lab.rules(&[lab.drop_rule(of, with, ""), lab.drop_rule(with, of, "")].concat())
+            }
             Self::NoUdp { of } => {
                 let all: Vec<Place> = lab.places().collect();
                 let udp = "meta l4proto udp ";
-                lab.rules(&[lab.line(of, &all, udp), lab.line(&all, of, udp)].concat())
+                lab.rules(&[lab.drop_rule(of, &all, udp), lab.drop_rule(&all, of, udp)].concat())
             }
             Self::Rate { of, kbit } => {
                 for place in of {
@@ -186,20 +188,20 @@ impl Fault {
                 ip(&format!("-n {} link set uplink down", lab.machine(*of).space))?;
                 Ok(Undo::Up)
             }
-            Self::Slow { of, manner } => {
+            Self::Slow { of, impairment: manner } => {
                 let lines = of.iter().map(|place| lab.slow(*place, *manner));
                 lines.collect::<Result<_, _>>().map(Undo::Lines)
             }
             Self::Renumbered { of } => lab.renumber(Place::Agent(*of)).map(|()| Undo::Nothing),
             Self::Kill(process) => field.kill(*process),
             Self::Pause(process) => {
-                let pid = field.pid(*process).ok_or_else(|| nobody(*process))?;
+                let pid = field.pid(*process).ok_or_else(|| not_running(*process))?;
                 send(pid, Signal::STOP);
                 Ok(Undo::Continue(pid))
             }
             Self::FullDisk { of } => {
                 let path = field.fleet.local.agents()[*of].state.join("ballast");
-                fill(&path).map_err(Trouble::file(&path))?;
+                fill(&path).map_err(TestError::file(&path))?;
                 Ok(Undo::Ballast(path, field.log_of(*of).len()))
             }
             Self::Clock { of, by_seconds } => {
@@ -210,8 +212,8 @@ impl Fault {
     }
 }
 
-fn nobody(process: Process) -> Trouble {
-    Trouble::Tool { command: format!("finding {process:?}"), said: "it does not run".into() }
+fn not_running(process: Process) -> TestError {
+    TestError::Tool { command: format!("finding {process:?}"), said: "it does not run".into() }
 }
 
 /// Sends a signal to a process, which may already have exited.
@@ -236,12 +238,12 @@ fn fill(path: &std::path::Path) -> std::io::Result<()> {
     Ok(())
 }
 
-impl Active {
+impl ActiveFault {
     /// Returns evidence that the fault has had an effect.
     ///
     /// # Errors
     /// A description of the observations, as long as there is no evidence.
-    pub fn bites(&self, field: &Field) -> Result<String, String> {
+    pub fn evidence(&self, field: &LabFleet) -> Result<String, String> {
         let lab = &field.lab;
         match (&self.undo, &self.fault) {
             (Undo::Table(table), _) => {
@@ -258,8 +260,9 @@ impl Active {
                 }
             }
             (Undo::Lines(lines), _) => {
-                let fates: Vec<Fates> = lines.iter().map(Forwarder::fates).collect();
-                let all = fates.iter().all(|fates| fates.came > 0 && fates.overtook > 0 && fates.doubled > 0);
+                let fates: Vec<PacketStats> = lines.iter().map(Forwarder::stats).collect();
+                let all =
+                    fates.iter().all(|fates| fates.received > 0 && fates.overtook > 0 && fates.doubled > 0);
                 if all { Ok(format!("{fates:?}")) } else { Err(format!("{fates:?}")) }
             }
             (Undo::Ballast(_, before), Fault::FullDisk { of }) => {
@@ -275,8 +278,8 @@ impl Active {
     /// Heals the fault. Restarts processes where needed, without waiting for them.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub fn heal(self, field: &mut Field) -> Result<(), Trouble> {
+    /// [`TestError`].
+    pub fn heal(self, field: &mut LabFleet) -> Result<(), TestError> {
         let lab = &field.lab;
         match (self.undo, &self.fault) {
             (Undo::Table(table), _) => {
@@ -296,23 +299,23 @@ impl Active {
             (Undo::Restart, Fault::Kill(Process::Agent(at))) => field.fleet.local.start_agent(*at)?,
             (Undo::Continue(pid), _) => send(pid, Signal::CONT),
             (Undo::Ballast(path, _), _) => {
-                fs::remove_file(&path).map_err(Trouble::file(&path))?;
+                fs::remove_file(&path).map_err(TestError::file(&path))?;
             }
             (Undo::ClockRight, Fault::Clock { of, .. }) => field.set_clock(*of, 0)?,
             _ => {}
         }
         // Restart members that exited because of the fault, as a service manager would.
-        field.revive().map(drop)
+        field.restart_exited().map(drop)
     }
 }
 
-impl Field {
-    fn kill(&mut self, process: Process) -> Result<Undo, Trouble> {
+impl LabFleet {
+    fn kill(&mut self, process: Process) -> Result<Undo, TestError> {
         match process {
             Process::Hub => self.fleet.local.kill(None),
             Process::Agent(at) => self.fleet.local.kill(Some(at)),
             Process::Guard(_) => {
-                send(self.pid(process).ok_or_else(|| nobody(process))?, Signal::KILL);
+                send(self.pid(process).ok_or_else(|| not_running(process))?, Signal::KILL);
                 return Ok(Undo::Nothing);
             }
         }
@@ -322,23 +325,23 @@ impl Field {
 
 impl Lab {
     /// Builds an nft rule that drops packets from some machines to others.
-    fn line(&self, from: &[Place], to: &[Place], which: &str) -> String {
+    fn drop_rule(&self, from: &[Place], to: &[Place], which: &str) -> String {
         let list = |places: &[Place]| {
-            let seen = places.iter().map(|place| self.machine(*place).seen.get().to_string());
+            let seen = places.iter().map(|place| self.machine(*place).public_address.get().to_string());
             seen.collect::<Vec<_>>().join(", ")
         };
         format!("ip saddr {{ {} }} ip daddr {{ {} }} {which}counter drop\n", list(from), list(to))
     }
 
     /// Loads rules for the bridge.
-    fn rules(&self, rules: &str) -> Result<Undo, Trouble> {
+    fn rules(&self, rules: &str) -> Result<Undo, TestError> {
         let table = format!("fault{}", self.number());
         load(&self.bridge(), &forward_table(&table, rules))?;
         Ok(Undo::Table(table))
     }
 
     /// Number of packets that the rules of a table have dropped.
-    fn lost(&self, table: &str) -> Result<u64, Trouble> {
+    fn lost(&self, table: &str) -> Result<u64, TestError> {
         let text = script(&self.bridge(), &format!("nft list table bridge {table}"))?;
         let counts = text.split("counter packets ").skip(1);
         Ok(counts.filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok()).sum())
@@ -351,16 +354,16 @@ impl Lab {
         [format!("{space} dev uplink"), format!("{} dev {port}", self.bridge())]
     }
 
-    fn slow(&self, place: Place, manner: Manner) -> Result<Forwarder, Trouble> {
+    fn slow(&self, place: Place, manner: Impairment) -> Result<Forwarder, TestError> {
         let Machine { space, own, .. } = self.machine(place);
         let others = self.machines.iter().filter(|other| other.place != place);
-        let peers: Vec<String> = others.map(|other| other.seen.get().to_string()).collect();
+        let peers: Vec<String> = others.map(|other| other.public_address.get().to_string()).collect();
         Forwarder::start(space, &own.to_string(), NET, &peers, manner, self.seed())
     }
 
-    fn renumber(&self, place: Place) -> Result<(), Trouble> {
-        let Machine { own, router, seen, .. } = self.machine(place);
-        let router = router.as_deref().ok_or_else(|| Trouble::Tool {
+    fn renumber(&self, place: Place) -> Result<(), TestError> {
+        let Machine { own, router, public_address: seen, .. } = self.machine(place);
+        let router = router.as_deref().ok_or_else(|| TestError::Tool {
             command: format!("renumbering {place:?}"),
             said: "it has no router".into(),
         })?;

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use tun_tap::{Iface, Mode};
 
-use super::shaper::{Fates, Line, Manner, Shaper};
-use super::tools::{Entered, ip, script};
-use crate::Trouble;
+use super::shaper::{DelayQueue, Impairment, PacketStats, Shaper};
+use super::tools::{NamespaceGuard, ip, script};
+use crate::TestError;
 
 /// Name of the TUN device in the machine's namespace.
 const DEVICE: &str = "slow";
@@ -21,7 +21,7 @@ const TABLE: &str = "77";
 const PACKET_MAX: usize = 2_048;
 
 /// A packet with its departure time.
-type Leaving = (Duration, Vec<u8>);
+type ScheduledPacket = (Duration, Vec<u8>);
 
 /// A TUN device with one thread that reads packets and one that releases them. All end on drop.
 #[derive(Debug)]
@@ -36,17 +36,17 @@ impl Forwarder {
     /// network `net`.
     ///
     /// # Errors
-    /// [`Trouble::Tool`].
+    /// [`TestError::Tool`].
     pub fn start(
         space: &str,
         own: &str,
         net: &str,
         peers: &[String],
-        manner: Manner,
+        impairment: Impairment,
         seed: u64,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, TestError> {
         let device = Arc::new(open(space)?);
-        let shaper = Arc::new(Mutex::new(Shaper::new(manner, seed)));
+        let shaper = Arc::new(Mutex::new(Shaper::new(impairment, seed)));
         let (sender, receiver) = channel();
         let began = Instant::now();
         let (read_from, decides) = (Arc::clone(&device), Arc::clone(&shaper));
@@ -76,8 +76,8 @@ impl Forwarder {
 
     /// Packet counters so far.
     #[must_use]
-    pub fn fates(&self) -> Fates {
-        self.shaper.lock().unwrap_or_else(PoisonError::into_inner).fates()
+    pub fn stats(&self) -> PacketStats {
+        self.shaper.lock().unwrap_or_else(PoisonError::into_inner).stats()
     }
 }
 
@@ -95,11 +95,11 @@ impl Drop for Forwarder {
 }
 
 /// Opens the device from a helper thread that enters the namespace.
-fn open(space: &str) -> Result<Iface, Trouble> {
-    let failed = |said: String| Trouble::Tool { command: format!("opening a TUN device in {space}"), said };
+fn open(space: &str) -> Result<Iface, TestError> {
+    let failed = |said: String| TestError::Tool { command: format!("opening a TUN device in {space}"), said };
     let opened = std::thread::scope(|scope| {
         let opening = scope.spawn(|| {
-            let entered = Entered::new(space)?;
+            let entered = NamespaceGuard::new(space)?;
             let device = Iface::without_packet_info(DEVICE, Mode::Tun);
             drop(entered);
             device.map_err(|e| failed(e.to_string()))
@@ -109,7 +109,7 @@ fn open(space: &str) -> Result<Iface, Trouble> {
     opened.unwrap_or_else(|_| Err(failed("the thread failed".into())))
 }
 
-fn read(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, line: &Sender<Leaving>) {
+fn read(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, line: &Sender<ScheduledPacket>) {
     let mut packet = vec![0; PACKET_MAX];
     loop {
         let length = match device.recv(&mut packet) {
@@ -118,7 +118,7 @@ fn read(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, line: &Sender<Le
             // The device was deleted.
             Err(_) => return,
         };
-        let times = shaper.lock().unwrap_or_else(PoisonError::into_inner).fate(began.elapsed());
+        let times = shaper.lock().unwrap_or_else(PoisonError::into_inner).schedule(began.elapsed());
         for leaves in times {
             if line.send((leaves, packet[..length].to_vec())).is_err() {
                 return;
@@ -127,8 +127,8 @@ fn read(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, line: &Sender<Le
     }
 }
 
-fn write(device: &Iface, began: Instant, coming: &Receiver<Leaving>) {
-    let mut line = Line::default();
+fn write(device: &Iface, began: Instant, coming: &Receiver<ScheduledPacket>) {
+    let mut line = DelayQueue::default();
     loop {
         let pause = line.next().map_or(Duration::from_secs(1), |next| next.saturating_sub(began.elapsed()));
         match coming.recv_timeout(pause) {

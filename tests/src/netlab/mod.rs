@@ -1,13 +1,13 @@
 //! A network lab: a fleet of real processes, each in its own network namespace, on a bridge whose links can
 //! be impaired like real ones.
 //!
-//! [`Lab`] creates the machines and links, [`Field`] runs a fleet on them, and [`Fault`] injects faults.
+//! [`Lab`] creates the machines and links, [`LabFleet`] runs a fleet on them, and [`Fault`] injects faults.
 //! Loss, cuts and blocked UDP are nft rules on the bridge, and rate limits are kernel queues (tbf). Delay,
 //! jitter, reordering and duplication come from our own [`Forwarder`], because few kernels have netem.
 
 mod fault;
-mod field;
 mod forwarder;
+mod lab_fleet;
 mod shaper;
 mod tools;
 
@@ -18,13 +18,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::Trouble;
-pub use fault::{Active, Fault, Process};
-pub use field::{Field, Plan, faketime};
+use crate::TestError;
+pub use fault::{ActiveFault, Fault, Process};
 pub use forwarder::Forwarder;
-pub use shaper::{Fates, Line, Manner, Shaper};
+pub use lab_fleet::{LabFleet, LabPlan, faketime};
+pub use shaper::{DelayQueue, Impairment, PacketStats, Shaper};
 pub use tools::missing;
-use tools::{Entered, PREFIX, ip, load, run, script};
+use tools::{NamespaceGuard, PREFIX, ip, load, run, script};
 
 /// The subnet of a lab. Labs are isolated from each other, so all use the same one.
 const NET: &str = "10.99.0.0/24";
@@ -47,7 +47,7 @@ struct Machine {
     /// The bridge port of its link.
     port: String,
     /// The address that others see: its own, or its router's.
-    seen: Cell<Ipv4Addr>,
+    public_address: Cell<Ipv4Addr>,
     /// The namespace of its router.
     router: Option<String>,
 }
@@ -67,8 +67,8 @@ impl Lab {
     /// A bridge without machines.
     ///
     /// # Errors
-    /// [`Trouble::Tool`].
-    pub fn new(seed: u64) -> Result<Self, Trouble> {
+    /// [`TestError::Tool`].
+    pub fn new(seed: u64) -> Result<Self, TestError> {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let prefix = format!("{PREFIX}{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
         let (machines, disks) = (Vec::new(), RefCell::default());
@@ -98,12 +98,12 @@ impl Lab {
     /// Adds a machine on the bridge.
     ///
     /// # Errors
-    /// [`Trouble::Tool`].
-    pub fn add(&mut self, place: Place) -> Result<(), Trouble> {
+    /// [`TestError::Tool`].
+    pub fn add(&mut self, place: Place) -> Result<(), TestError> {
         let last = last_byte(place);
         let (space, port) = (format!("{}-{last}", self.prefix), format!("port{last}"));
         let own = Ipv4Addr::new(10, 99, 0, last);
-        self.machines.push(Machine { place, space, own, port, seen: Cell::new(own), router: None });
+        self.machines.push(Machine { place, space, own, port, public_address: Cell::new(own), router: None });
         let machine = self.machine(place);
         ip(&format!("netns add {}", machine.space))?;
         self.plug(&machine.space, &machine.port, own)
@@ -114,14 +114,14 @@ impl Lab {
     /// machine must already exist.
     ///
     /// # Errors
-    /// [`Trouble::Tool`].
-    pub fn add_behind_nat(&mut self, place: Place) -> Result<(), Trouble> {
+    /// [`TestError::Tool`].
+    pub fn add_behind_nat(&mut self, place: Place) -> Result<(), TestError> {
         let last = last_byte(place);
         let (space, router) = (format!("{}-{last}", self.prefix), format!("{}-{last}-router", self.prefix));
         let (own, outside) = (Ipv4Addr::new(192, 168, last, 2), Ipv4Addr::new(10, 99, 0, last));
         let port = format!("port{last}");
         let (seen, router) = (Cell::new(outside), Some(router));
-        self.machines.push(Machine { place, space, own, port, seen, router });
+        self.machines.push(Machine { place, space, own, port, public_address: seen, router });
         let Machine { space, router, port, .. } = self.machine(place);
         let router = router.as_deref().unwrap_or_default();
         ip(&format!("netns add {router}"))?;
@@ -144,7 +144,7 @@ impl Lab {
     }
 
     /// Joins a namespace to the bridge.
-    fn plug(&self, space: &str, port: &str, address: Ipv4Addr) -> Result<(), Trouble> {
+    fn plug(&self, space: &str, port: &str, address: Ipv4Addr) -> Result<(), TestError> {
         let bridge = self.bridge();
         ip(&format!("-n {bridge} link add {port} type veth peer name uplink netns {space}"))?;
         ip(&format!("-n {bridge} link set {port} master lab"))?;
@@ -179,9 +179,9 @@ impl Lab {
     /// Mounts a tmpfs of `kib` KiB on a folder.
     ///
     /// # Errors
-    /// [`Trouble`].
-    pub fn mount(&self, folder: &Path, kib: u32) -> Result<(), Trouble> {
-        std::fs::create_dir_all(folder).map_err(Trouble::file(folder))?;
+    /// [`TestError`].
+    pub fn mount(&self, folder: &Path, kib: u32) -> Result<(), TestError> {
+        std::fs::create_dir_all(folder).map_err(TestError::file(folder))?;
         let (name, path) = (&self.prefix, folder.display());
         run(&format!("mount -t tmpfs -o size={kib}k,mode=0700 {name} {path}"))?;
         self.disks.borrow_mut().push(folder.to_owned());
@@ -195,8 +195,8 @@ impl Lab {
         }
     }
 
-    fn enter(&self, place: Place) -> Result<Entered, Trouble> {
-        Entered::new(&self.machine(place).space)
+    fn enter(&self, place: Place) -> Result<NamespaceGuard, TestError> {
+        NamespaceGuard::new(&self.machine(place).space)
     }
 }
 

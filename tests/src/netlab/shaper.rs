@@ -10,7 +10,7 @@ const WAITING_MAX: usize = 4_096;
 
 /// The impairments of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Manner {
+pub struct Impairment {
     /// Base delay of every packet.
     pub delay: Duration,
     /// Maximum additional random delay. Jitter alone does not reorder: later packets wait for earlier ones.
@@ -25,9 +25,9 @@ pub struct Manner {
 
 /// Packet counters by outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Fates {
+pub struct PacketStats {
     /// All packets received.
-    pub came: u64,
+    pub received: u64,
     /// Packets dropped.
     pub lost: u64,
     /// Packets that skipped the delay.
@@ -39,41 +39,41 @@ pub struct Fates {
 /// Schedules packets one at a time according to the link's impairments.
 #[derive(Debug)]
 pub struct Shaper {
-    manner: Manner,
+    impairment: Impairment,
     random: fastrand::Rng,
     /// Departure time of the last in-order packet.
     last: Duration,
-    fates: Fates,
+    stats: PacketStats,
 }
 
 impl Shaper {
     /// Creates a shaper; the same seed gives the same decisions.
     #[must_use]
-    pub fn new(manner: Manner, seed: u64) -> Self {
+    pub fn new(impairment: Impairment, seed: u64) -> Self {
         let random = fastrand::Rng::with_seed(seed);
-        Self { manner, random, last: Duration::ZERO, fates: Fates::default() }
+        Self { impairment, random, last: Duration::ZERO, stats: PacketStats::default() }
     }
 
     /// Returns the departure times of a packet that arrives `now`: none, one or two.
-    pub fn fate(&mut self, now: Duration) -> Vec<Duration> {
+    pub fn schedule(&mut self, now: Duration) -> Vec<Duration> {
         // Draw the same number of random values for every packet, so that changing one rate does not affect
         // the other decisions.
         let [lost, overtakes, doubled] = [(); 3].map(|()| self.random.u8(0..100));
-        let [late, later] = [(); 2].map(|()| self.manner.jitter.mul_f64(self.random.f64()));
-        self.fates.came += 1;
-        if lost < self.manner.lost_percent {
-            self.fates.lost += 1;
+        let [late, later] = [(); 2].map(|()| self.impairment.jitter.mul_f64(self.random.f64()));
+        self.stats.received += 1;
+        if lost < self.impairment.lost_percent {
+            self.stats.lost += 1;
             return Vec::new();
         }
-        let leaves = if overtakes < self.manner.overtaking_percent {
-            self.fates.overtook += 1;
+        let leaves = if overtakes < self.impairment.overtaking_percent {
+            self.stats.overtook += 1;
             now
         } else {
-            self.last = self.last.max(now + self.manner.delay + late);
+            self.last = self.last.max(now + self.impairment.delay + late);
             self.last
         };
-        if doubled < self.manner.doubled_percent {
-            self.fates.doubled += 1;
+        if doubled < self.impairment.doubled_percent {
+            self.stats.doubled += 1;
             return vec![leaves, leaves + later];
         }
         vec![leaves]
@@ -81,19 +81,19 @@ impl Shaper {
 
     /// Packet counters so far.
     #[must_use]
-    pub fn fates(&self) -> Fates {
-        self.fates
+    pub fn stats(&self) -> PacketStats {
+        self.stats
     }
 }
 
 /// Packets in flight, ordered by departure time.
 #[derive(Debug, Default)]
-pub struct Line {
+pub struct DelayQueue {
     packets: BinaryHeap<Reverse<(Duration, u64, Vec<u8>)>>,
     taken: u64,
 }
 
-impl Line {
+impl DelayQueue {
     /// Queues a packet to depart at `leaves`. Returns `false` if the queue is full.
     pub fn put(&mut self, leaves: Duration, packet: Vec<u8>) -> bool {
         if self.packets.len() >= WAITING_MAX {
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
-    const PLAIN: Manner = Manner {
+    const PLAIN: Impairment = Impairment {
         delay: Duration::from_millis(40),
         jitter: Duration::ZERO,
         overtaking_percent: 0,
@@ -134,10 +134,10 @@ mod tests {
     const COUNT: u32 = 2_000;
 
     /// Returns the departure times of packets that arrive once per millisecond.
-    fn run(manner: Manner, seed: u64) -> (Vec<Vec<Duration>>, Fates) {
-        let mut shaper = Shaper::new(manner, seed);
-        let fates = (0..COUNT).map(|at| shaper.fate(MS * at)).collect();
-        (fates, shaper.fates())
+    fn run(impairment: Impairment, seed: u64) -> (Vec<Vec<Duration>>, PacketStats) {
+        let mut shaper = Shaper::new(impairment, seed);
+        let fates = (0..COUNT).map(|at| shaper.schedule(MS * at)).collect();
+        (fates, shaper.stats())
     }
 
     /// Returns `true` if `found` is about `percent` per cent of [`COUNT`].
@@ -152,12 +152,12 @@ mod tests {
         for (at, fate) in (0..).zip(fates) {
             assert_eq!(fate, [MS * at + PLAIN.delay]);
         }
-        assert_eq!(counted, Fates { came: u64::from(COUNT), ..Fates::default() });
+        assert_eq!(counted, PacketStats { received: u64::from(COUNT), ..PacketStats::default() });
     }
 
     #[test]
     fn packets_with_jitter_spread_and_keep_their_order() {
-        let (fates, _) = run(Manner { jitter: MS * 30, ..PLAIN }, 2);
+        let (fates, _) = run(Impairment { jitter: MS * 30, ..PLAIN }, 2);
         let times: Vec<Duration> = fates.into_iter().flatten().collect();
         assert!(times.is_sorted());
         let late: Vec<Duration> = (0..).zip(&times).map(|(at, leaves)| *leaves - MS * at).collect();
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn packets_that_overtake_leave_before_earlier_ones() {
-        let (fates, counted) = run(Manner { overtaking_percent: 20, ..PLAIN }, 3);
+        let (fates, counted) = run(Impairment { overtaking_percent: 20, ..PLAIN }, 3);
         let times: Vec<Duration> = fates.into_iter().flatten().collect();
         let at_once = (0..).zip(&times).filter(|(at, leaves)| **leaves == MS * *at).count() as u64;
         assert_eq!(at_once, counted.overtook);
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn packets_are_lost_and_doubled_as_often_as_asked() {
-        let (fates, counted) = run(Manner { lost_percent: 20, doubled_percent: 10, ..PLAIN }, 4);
+        let (fates, counted) = run(Impairment { lost_percent: 20, doubled_percent: 10, ..PLAIN }, 4);
         let of = |copies: usize| fates.iter().filter(|fate| fate.len() == copies).count() as u64;
         assert_eq!((of(0), of(2)), (counted.lost, counted.doubled));
         assert!(is_about(of(0), 20) && is_about(of(2), 8), "{counted:?}");
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn same_seed_repeats_every_fate_and_another_does_not() {
-        let rough = Manner {
+        let rough = Impairment {
             jitter: MS * 30,
             overtaking_percent: 10,
             doubled_percent: 10,
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn line_gives_packets_by_time_then_as_they_came_and_none_early() {
-        let mut line = Line::default();
+        let mut line = DelayQueue::default();
         for (leaves, packet) in [(30, 1), (10, 2), (30, 3), (20, 4)] {
             assert!(line.put(MS * leaves, vec![packet]));
         }
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn line_that_is_full_takes_no_more() {
-        let mut line = Line::default();
+        let mut line = DelayQueue::default();
         let taken = (0..WAITING_MAX + 5).filter(|_| line.put(MS, Vec::new())).count();
         assert_eq!(taken, WAITING_MAX);
         assert!(line.take(MS).is_some() && line.put(MS, Vec::new()));

@@ -9,14 +9,14 @@ use std::sync::OnceLock;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::Trouble;
+use crate::TestError;
 use crate::fleet::kill;
 
 /// Every namespace and mount of a lab is named `codeco-lab-PID-…`, after the process that created it.
 pub(super) const PREFIX: &str = "codeco-lab-";
 
-fn told(command: &str, output: std::io::Result<Output>) -> Result<String, Trouble> {
-    let failed = |said: String| Trouble::Tool { command: command.to_owned(), said };
+fn stdout_of(command: &str, output: std::io::Result<Output>) -> Result<String, TestError> {
+    let failed = |said: String| TestError::Tool { command: command.to_owned(), said };
     let output = output.map_err(|e| failed(e.to_string()))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
@@ -25,26 +25,26 @@ fn told(command: &str, output: std::io::Result<Output>) -> Result<String, Troubl
 }
 
 /// Runs a command line, split at whitespace.
-pub(super) fn run(line: &str) -> Result<String, Trouble> {
+pub(super) fn run(line: &str) -> Result<String, TestError> {
     let mut words = line.split_whitespace();
     let mut command = Command::new(words.next().unwrap_or_default());
-    told(line, command.args(words).stdin(Stdio::null()).output())
+    stdout_of(line, command.args(words).stdin(Stdio::null()).output())
 }
 
 /// Runs `ip` with these arguments.
-pub(super) fn ip(line: &str) -> Result<String, Trouble> {
+pub(super) fn ip(line: &str) -> Result<String, TestError> {
     run(&format!("ip {line}"))
 }
 
 /// Runs a shell script in a namespace.
-pub(super) fn script(space: &str, text: &str) -> Result<String, Trouble> {
+pub(super) fn script(space: &str, text: &str) -> Result<String, TestError> {
     let mut command = Command::new("ip");
     command.args(["netns", "exec", space, "sh", "-c", text]).stdin(Stdio::null());
-    told(text, command.output())
+    stdout_of(text, command.output())
 }
 
 /// Loads nft rules into a namespace.
-pub(super) fn load(space: &str, rules: &str) -> Result<(), Trouble> {
+pub(super) fn load(space: &str, rules: &str) -> Result<(), TestError> {
     let mut command = Command::new("ip");
     command.args(["netns", "exec", space, "nft", "-f", "-"]).stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -53,32 +53,32 @@ pub(super) fn load(space: &str, rules: &str) -> Result<(), Trouble> {
         let _ = child.stdin.take().map(|mut input| input.write_all(rules.as_bytes()));
         child.wait_with_output()
     });
-    told(&format!("nft -f - with {rules}"), fed).map(drop)
+    stdout_of(&format!("nft -f - with {rules}"), fed).map(drop)
 }
 
 /// Keeps this thread in a network namespace until dropped. Processes started meanwhile stay in it.
 #[derive(Debug)]
-pub(super) struct Entered {
+pub(super) struct NamespaceGuard {
     back: File,
 }
 
-impl Entered {
-    pub(super) fn new(space: &str) -> Result<Self, Trouble> {
-        let open = |path: &Path| File::open(path).map_err(Trouble::file(path));
+impl NamespaceGuard {
+    pub(super) fn new(space: &str) -> Result<Self, TestError> {
+        let open = |path: &Path| File::open(path).map_err(TestError::file(path));
         let back = open(Path::new("/proc/thread-self/ns/net"))?;
-        go(&open(&Path::new("/run/netns").join(space))?)
-            .map_err(|e| Trouble::Tool { command: format!("entering {space}"), said: e.to_string() })?;
+        enter_namespace(&open(&Path::new("/run/netns").join(space))?)
+            .map_err(|e| TestError::Tool { command: format!("entering {space}"), said: e.to_string() })?;
         Ok(Self { back })
     }
 }
 
-impl Drop for Entered {
+impl Drop for NamespaceGuard {
     fn drop(&mut self) {
-        let _ = go(&self.back);
+        let _ = enter_namespace(&self.back);
     }
 }
 
-fn go(space: &File) -> rustix::io::Result<()> {
+fn enter_namespace(space: &File) -> rustix::io::Result<()> {
     move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))
 }
 
@@ -86,10 +86,10 @@ fn go(space: &File) -> rustix::io::Result<()> {
 /// runs.
 pub fn missing() -> Option<String> {
     static MISSING: OnceLock<Option<String>> = OnceLock::new();
-    MISSING.get_or_init(look).clone()
+    MISSING.get_or_init(check_prerequisites).clone()
 }
 
-fn look() -> Option<String> {
+fn check_prerequisites() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("network namespaces need root".into());
     }
@@ -114,7 +114,7 @@ fn look() -> Option<String> {
 }
 
 /// Tries each kind of operation that labs use.
-fn try_out(space: &str) -> Result<(), Trouble> {
+fn try_out(space: &str) -> Result<(), TestError> {
     ip(&format!("netns add {space}"))?;
     ip(&format!("-n {space} link add name lab type bridge"))?;
     ip(&format!("-n {space} link add left type veth peer name right"))?;

@@ -10,28 +10,28 @@ use std::time::{Duration, Instant};
 
 use codeco_console::local::{PORTS, PORTS_FROM};
 
-use super::judge::End;
+use super::judge::StoryOutcome;
 use super::leftovers::Folder;
-use super::{Story, promise, slots};
+use super::{Story, invariant, slots};
 use crate::fleet::PROGRAM_VARIABLE;
-use crate::looks::keep_panics_of_looks;
+use crate::polling::capture_poll_panics;
 
 /// Environment variable with the name of the story that the child runs.
 pub(super) const STORY: &str = "CODECO_STORY";
 /// Environment variable with a slot number that no other running story on this machine has.
 const NUMBER: &str = "CODECO_STORY_NUMBER";
 /// Exit code of a story that violated a safety invariant.
-const BROKEN: i32 = 3;
+const EXIT_VIOLATION: i32 = 3;
 /// Time limit of a story; only a story that hangs reaches it.
 const DEADLINE: Duration = Duration::from_secs(900);
 /// Maximum output lines shown on failure; the story's folder has all of them.
 const LINES: usize = 160;
 
 /// Outcome of a run.
-pub(super) struct Ran {
-    pub(super) end: End,
+pub(super) struct RunResult {
+    pub(super) outcome: StoryOutcome,
     /// The tail of the story's output, and the path of the full logs.
-    pub(super) said: String,
+    pub(super) output_tail: String,
 }
 
 /// Returns a loopback address that no other fleet on this machine uses, so that all its ports are free.
@@ -51,12 +51,12 @@ pub(crate) fn is_story() -> bool {
 pub(super) fn run_here(story: &Story) -> i32 {
     // The child must not outlive the runner.
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM));
-    keep_panics_of_looks();
+    capture_poll_panics();
     let passed = std::panic::catch_unwind(story.run).is_ok();
-    match (promise::broken(), passed) {
+    match (invariant::violation(), passed) {
         (Some(what), _) => {
             eprintln!("BROKEN PROMISE: {what}");
-            BROKEN
+            EXIT_VIOLATION
         }
         (None, true) => 0,
         (None, false) => 101,
@@ -65,7 +65,7 @@ pub(super) fn run_here(story: &Story) -> i32 {
 
 /// Runs a story in a child process and waits for it. Cleans up afterwards, but keeps the folder of a failed
 /// story.
-pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::Result<Ran> {
+pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::Result<RunResult> {
     let folder = Folder::new()?;
     let log = folder.path().join("said");
     let from = PORTS as usize / slots::all() * number;
@@ -101,17 +101,17 @@ pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::
     };
     folder.sweep();
     let end = match code {
-        Some(0) => End::Passed,
-        Some(BROKEN) => End::Broken,
-        _ => End::Failed,
+        Some(0) => StoryOutcome::Passed,
+        Some(EXIT_VIOLATION) => StoryOutcome::Violated,
+        _ => StoryOutcome::Failed,
     };
     let late =
         if code.is_none() { format!("ended after {} s\n", began.elapsed().as_secs()) } else { String::new() };
-    let said = if end == End::Passed { String::new() } else { late + &kept(folder, &log) };
-    Ok(Ran { end, said })
+    let said = if end == StoryOutcome::Passed { String::new() } else { late + &keep_logs(folder, &log) };
+    Ok(RunResult { outcome: end, output_tail: said })
 }
 
-fn kept(folder: Folder, log: &Path) -> String {
+fn keep_logs(folder: Folder, log: &Path) -> String {
     let text = std::fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let skip = text.lines().count().saturating_sub(LINES);

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// Below this share of time in which processes waited for a CPU, the machine counts as quiet.
 const QUIET: f64 = 0.1;
 /// Number of solo reruns that a story must pass to be excused.
-pub(super) const AGAIN: u32 = 3;
+pub(super) const RERUNS: u32 = 3;
 /// Maximum unlisted stories that one run may excuse.
 const UNKNOWN_MAX: usize = 2;
 /// Maximum runs in which the same unlisted story is excused.
@@ -22,18 +22,18 @@ const TIMES_MAX: u32 = 2;
 
 /// The outcome of one run of a story.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum StoryOutcome {
     /// The story passed.
     Passed,
     /// A safety invariant was violated.
-    Broken,
+    Violated,
     /// Any other failed assertion, or a timeout.
     Failed,
 }
 
 /// Returns `true` if a first failure is final. `waited` comes from [`super::pressure::Pressure::since`].
-pub(super) fn is_final(end: &End, waited: Option<f64>) -> bool {
-    *end == End::Broken || waited.is_some_and(|share| share < QUIET)
+pub(super) fn is_final(end: &StoryOutcome, waited: Option<f64>) -> bool {
+    *end == StoryOutcome::Violated || waited.is_some_and(|share| share < QUIET)
 }
 
 /// The list of stories known to fail under load: `tests/under-load.toml`.
@@ -43,12 +43,12 @@ pub(super) struct UnderLoad {
     /// Maximum number of entries; lowered whenever one is fixed.
     most: usize,
     #[serde(default)]
-    story: Vec<Known>,
+    story: Vec<FlakyStory>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Known {
+struct FlakyStory {
     name: String,
     cause: String,
 }
@@ -65,14 +65,14 @@ impl UnderLoad {
     }
 
     /// Listed names that match no story.
-    pub(super) fn strangers<'a>(&'a self, names: &'a [String]) -> impl Iterator<Item = &'a str> {
+    pub(super) fn unknown_names<'a>(&'a self, names: &'a [String]) -> impl Iterator<Item = &'a str> {
         let known = self.story.iter().map(|known| known.name.as_str());
         known.filter(|name| !names.iter().any(|story| story == name))
     }
 
     /// Returns the reason to fail a run despite its excused stories, if any. `before` counts each story's
     /// earlier excuses.
-    pub(super) fn refuses(&self, excused: &[String], before: &BTreeMap<String, u32>) -> Option<String> {
+    pub(super) fn refusal(&self, excused: &[String], before: &BTreeMap<String, u32>) -> Option<String> {
         let unknown: Vec<&String> =
             excused.iter().filter(|name| !self.story.iter().any(|known| known.name == **name)).collect();
         if unknown.len() > UNKNOWN_MAX {
@@ -126,11 +126,11 @@ mod tests {
     #[test]
     fn failure_is_final_if_a_promise_broke_or_the_machine_was_quiet() {
         for (end, waited, wanted) in [
-            (End::Broken, Some(0.9), true),
-            (End::Broken, None, true),
-            (End::Failed, Some(0.05), true),
-            (End::Failed, Some(0.4), false),
-            (End::Failed, None, false),
+            (StoryOutcome::Violated, Some(0.9), true),
+            (StoryOutcome::Violated, None, true),
+            (StoryOutcome::Failed, Some(0.05), true),
+            (StoryOutcome::Failed, Some(0.4), false),
+            (StoryOutcome::Failed, None, false),
         ] {
             assert_eq!(is_final(&end, waited), wanted, "{end:?} {waited:?}");
         }
@@ -141,12 +141,12 @@ mod tests {
         let list =
             UnderLoad::read("most = 1\n[[story]]\nname = \"known\"\ncause = \"a short lease\"").unwrap();
         let none = BTreeMap::new();
-        assert_eq!(list.refuses(&names(&["known", "a", "b"]), &none), None);
-        let many = list.refuses(&names(&["a", "b", "c"]), &none).unwrap();
+        assert_eq!(list.refusal(&names(&["known", "a", "b"]), &none), None);
+        let many = list.refusal(&names(&["a", "b", "c"]), &none).unwrap();
         assert!(many.starts_with("3 stories failed under load"), "{many}");
         let before = BTreeMap::from([("a".to_owned(), 2), ("known".to_owned(), 9), ("b".to_owned(), 1)]);
-        assert_eq!(list.refuses(&names(&["known", "b"]), &before), None);
-        assert!(list.refuses(&names(&["a"]), &before).unwrap().contains("for the 3rd time"));
+        assert_eq!(list.refusal(&names(&["known", "b"]), &before), None);
+        assert!(list.refusal(&names(&["a"]), &before).unwrap().contains("for the 3rd time"));
     }
 
     #[test]
@@ -155,6 +155,6 @@ mod tests {
         assert!(UnderLoad::read(&format!("most = 0\n{entry}")).unwrap_err().contains("may have 0"));
         assert!(UnderLoad::read(&format!("most = 1\n{entry}")).unwrap_err().contains("a has no cause"));
         let list = UnderLoad::read("most = 0").unwrap();
-        assert_eq!(list.strangers(&[]).count(), 0);
+        assert_eq!(list.unknown_names(&[]).count(), 0);
     }
 }

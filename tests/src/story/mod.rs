@@ -5,17 +5,17 @@
 //! differs in how it treats failures: see `judge.rs`.
 
 mod child;
+mod invariant;
 mod judge;
 mod leftovers;
 mod pressure;
-mod promise;
 mod runner;
 mod slots;
 
 pub use child::host;
 pub(crate) use child::is_story;
-pub use promise::never;
-pub(crate) use promise::{check, note};
+pub use invariant::never;
+pub(crate) use invariant::{check, record_violation};
 pub use runner::main;
 
 /// A prerequisite of a story on the machine.

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
-use super::judge::{AGAIN, End, Notes, UnderLoad, is_final};
+use super::judge::{Notes, RERUNS, StoryOutcome, UnderLoad, is_final};
 use super::pressure::Pressure;
 use super::slots::{self, Slots};
 use super::{Need, Story, child, leftovers};
@@ -22,7 +22,7 @@ static QUEUE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// Results collected during a run, printed at its end.
 #[derive(Debug, Default)]
-struct Told {
+struct RunSummary {
     excused: Vec<Excused>,
     seconds: Vec<(u64, String)>,
 }
@@ -31,7 +31,7 @@ struct Told {
 struct Excused {
     name: String,
     waited: Option<f64>,
-    said: String,
+    output_tail: String,
 }
 
 /// Runs the stories that the command line selects. They test `program`, unless `CODECO_PROGRAM` overrides it.
@@ -48,7 +48,7 @@ pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
         Ok(list) => list,
         Err(error) => return refused(&format!("tests/under-load.toml: {error}")),
     };
-    if let Some(stranger) = list.strangers(&names).next() {
+    if let Some(stranger) = list.unknown_names(&names).next() {
         return refused(&format!("tests/under-load.toml names {stranger}, which no story is called"));
     }
     // Start the longest stories first, and those without a recorded time. Otherwise a long one would run
@@ -58,10 +58,10 @@ pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
     // Each thread waits for slots, so the slots limit how many stories run at a time.
     let shown = arguments.nocapture;
     arguments.test_threads.get_or_insert(if shown { 1 } else { slots::all() });
-    let told = Arc::new(Mutex::new(Told::default()));
+    let summary = Arc::new(Mutex::new(RunSummary::default()));
     let trial = |story: &'static Story| {
-        let told = Arc::clone(&told);
-        Trial::ignorable_test(story.name(), move || tell(story, program, shown, &told))
+        let told = Arc::clone(&summary);
+        Trial::ignorable_test(story.name(), move || run_story(story, program, shown, &told))
             .with_ignored_flag(!story.first)
     };
     let trials: Vec<Trial> = stories.iter().map(|story| trial(story)).collect();
@@ -77,23 +77,23 @@ pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
     if arguments.list {
         return ExitCode::SUCCESS;
     }
-    let told = std::mem::take(&mut *told.lock().unwrap_or_else(PoisonError::into_inner));
-    tell_slowest(&told.seconds);
+    let summary = std::mem::take(&mut *summary.lock().unwrap_or_else(PoisonError::into_inner));
+    print_slowest(&summary.seconds);
     if !arguments.include_ignored && !arguments.ignored && arguments.filter.is_none() {
-        tell_left_out(&stories);
+        print_left_out(&stories);
     }
-    for Excused { name, waited, said } in &told.excused {
+    for Excused { name, waited, output_tail: said } in &summary.excused {
         let share = waited.map_or("?".into(), |share| format!("{:.0}", share * 100.0));
         println!(
             "failed under load, passed alone: {name} (processes waited {share} % of the time)\n{said}\n"
         );
     }
-    let excused: Vec<String> = told.excused.into_iter().map(|excused| excused.name).collect();
-    let refusal = list.refuses(&excused, &notes.excused);
+    let excused: Vec<String> = summary.excused.into_iter().map(|excused| excused.name).collect();
+    let refusal = list.refusal(&excused, &notes.excused);
     for name in excused {
         *notes.excused.entry(name).or_default() += 1;
     }
-    notes.seconds.extend(told.seconds.into_iter().map(|(seconds, name)| (name, seconds)));
+    notes.seconds.extend(summary.seconds.into_iter().map(|(seconds, name)| (name, seconds)));
     notes.write();
     match refusal {
         Some(why) => refused(&why),
@@ -124,7 +124,7 @@ fn refused(why: &str) -> ExitCode {
     ExitCode::from(101)
 }
 
-fn tell_slowest(seconds: &[(u64, String)]) {
+fn print_slowest(seconds: &[(u64, String)]) {
     let mut seconds: Vec<_> = seconds.iter().collect();
     seconds.sort_unstable_by(|a, b| b.cmp(a));
     if !seconds.is_empty() {
@@ -134,7 +134,7 @@ fn tell_slowest(seconds: &[(u64, String)]) {
 }
 
 /// Prints how many stories this run left out, and the prerequisites that this machine lacks for them.
-fn tell_left_out(stories: &[&'static Story]) {
+fn print_left_out(stories: &[&'static Story]) {
     let left: Vec<_> = stories.iter().filter(|story| !story.first).collect();
     println!("left out: {} stories of the full tier, which `.ci/run stories` runs", left.len());
     let mut lacking: BTreeMap<String, usize> = BTreeMap::new();
@@ -148,7 +148,12 @@ fn tell_left_out(stories: &[&'static Story]) {
 }
 
 /// Runs a story, and reruns it alone if its failure may be due to load.
-fn tell(story: &'static Story, program: &str, shown: bool, told: &Mutex<Told>) -> Result<Completion, Failed> {
+fn run_story(
+    story: &'static Story,
+    program: &str,
+    shown: bool,
+    summary: &Mutex<RunSummary>,
+) -> Result<Completion, Failed> {
     if let Some(missing) = story.needs.and_then(|need| (need.missing)()) {
         let no_skip = std::env::var_os("CODECO_NO_SKIP").is_some_and(|value| value == "1");
         return if no_skip { Err(missing.into()) } else { Ok(Completion::ignored_with(missing)) };
@@ -158,29 +163,33 @@ fn tell(story: &'static Story, program: &str, shown: bool, told: &Mutex<Told>) -
         // Stories request slots in order. If all requested at once, small ones would overtake large and long
         // ones, and each would block the others while it measures the load.
         let _first = QUEUE.blocking_lock();
-        Slots::take(story.members)?
+        Slots::acquire(story.members)?
     };
     let (began, pressure) = (Instant::now(), Pressure::now());
     let first = child::run(&name, program, slots.number(), shown)?;
     let waited = pressure.since();
     drop(slots);
     let seconds = began.elapsed().as_secs();
-    told.lock().unwrap_or_else(PoisonError::into_inner).seconds.push((seconds, name.clone()));
-    if first.end == End::Passed {
+    summary.lock().unwrap_or_else(PoisonError::into_inner).seconds.push((seconds, name.clone()));
+    if first.outcome == StoryOutcome::Passed {
         return Ok(Completion::Completed);
     }
-    if is_final(&first.end, waited) {
-        return Err(first.said.into());
+    if is_final(&first.outcome, waited) {
+        return Err(first.output_tail.into());
     }
     println!("{name} failed while processes waited {} of the time; it runs again alone", percent(waited));
-    let alone = Slots::take(slots::all())?;
-    for time in 1..=AGAIN {
+    let alone = Slots::acquire(slots::all())?;
+    for time in 1..=RERUNS {
         let again = child::run(&name, program, alone.number(), shown)?;
-        if again.end != End::Passed {
-            return Err(format!("{}\n\nand alone, the {time}. time:\n{}", first.said, again.said).into());
+        if again.outcome != StoryOutcome::Passed {
+            return Err(format!(
+                "{}\n\nand alone, the {time}. time:\n{}",
+                first.output_tail, again.output_tail
+            )
+            .into());
         }
     }
-    let excused = Excused { name, waited, said: first.said };
-    told.lock().unwrap_or_else(PoisonError::into_inner).excused.push(excused);
+    let excused = Excused { name, waited, output_tail: first.output_tail };
+    summary.lock().unwrap_or_else(PoisonError::into_inner).excused.push(excused);
     Ok(Completion::Completed)
 }

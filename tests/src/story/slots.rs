@@ -56,11 +56,11 @@ fn folder() -> PathBuf {
 impl Slots {
     /// Acquires `count` slots, or all if there are fewer. Waits until they are free together and the
     /// machine's load allows it.
-    pub(super) fn take(count: usize) -> io::Result<Self> {
-        Self::take_in(&folder(), limits(), count, is_idle)
+    pub(super) fn acquire(count: usize) -> io::Result<Self> {
+        Self::acquire_in(&folder(), limits(), count, is_idle)
     }
 
-    fn take_in(
+    fn acquire_in(
         folder: &Path,
         (all, busy): (usize, usize),
         count: usize,
@@ -113,7 +113,7 @@ mod tests {
             for count in [1, 3, 2, 9, 1, 2] {
                 let (taken, most, folder) = (&taken, &most, folder.path());
                 scope.spawn(move || {
-                    let slots = Slots::take_in(folder, (4, 4), count, || true).unwrap();
+                    let slots = Slots::acquire_in(folder, (4, 4), count, || true).unwrap();
                     assert_eq!(slots.numbers.len(), count.min(4), "one that wants more than all gets all");
                     let now = taken.fetch_add(slots.numbers.len(), Ordering::SeqCst) + slots.numbers.len();
                     most.fetch_max(now, Ordering::SeqCst);
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn slots_that_a_busy_machine_cannot_bear_are_given_once_others_are_free() {
         let folder = tempfile::tempdir().unwrap();
-        let take = |count, is_idle: fn() -> bool| Slots::take_in(folder.path(), (8, 2), count, is_idle);
+        let take = |count, is_idle: fn() -> bool| Slots::acquire_in(folder.path(), (8, 2), count, is_idle);
         let (first, second) = (take(2, || false).unwrap(), take(2, || true).unwrap());
         std::thread::scope(|scope| {
             let third = scope.spawn(|| take(3, || false).unwrap().numbers.len());

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use codeco_console::kubernetes::{Cluster, Part, merged_kubeconfig};
+use codeco_console::kubernetes::{Cluster, KubernetesComponent, merged_kubeconfig};
 use codeco_tests::kubernetes;
 use serde_json::{Value, json};
 
@@ -59,14 +59,14 @@ struct Kubelets<'a> {
 }
 
 impl Kubelets<'_> {
-    fn play(mut self, ended: &AtomicBool) {
+    fn run(mut self, ended: &AtomicBool) {
         while !ended.load(Ordering::Relaxed) {
-            self.look();
+            self.sync_programs();
             std::thread::sleep(Duration::from_millis(300));
         }
     }
 
-    fn look(&mut self) {
+    fn sync_programs(&mut self) {
         let mut found: BTreeMap<String, (usize, Value)> = BTreeMap::new();
         for (at, cluster) in self.clusters.iter().enumerate() {
             let ours = ["-n", "codeco", "pods", "-l", "app.kubernetes.io/part-of=codeco"];
@@ -87,8 +87,9 @@ impl Kubelets<'_> {
             let node: u8 = node.split(['-', '.']).nth(1).unwrap().parse().unwrap();
             let before: u8 = CLUSTERS[..at].iter().map(|(_, nodes)| nodes).sum();
             let (cluster, address) = (&self.clusters[at], self.addresses.of(before + node - 1));
-            let word = if at == 0 { "hub" } else { "agent" };
-            let mut program = Program::of(cluster, pod, word, address, &self.folder.join(cluster.name()));
+            let subcommand = if at == 0 { "hub" } else { "agent" };
+            let mut program =
+                Program::of(cluster, pod, subcommand, address, &self.folder.join(cluster.name()));
             program.start();
             if at == 0 {
                 program.wait();
@@ -114,7 +115,7 @@ fn every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says() 
     let folder = codeco_tests::folder("codeco-guide-").unwrap();
     let start = |(name, nodes): (&str, u8)| {
         let mut cluster = Cluster::start(&tools, &folder.path().join("clusters").join(name), name).unwrap();
-        cluster.start_part(Part::Scheduler).unwrap();
+        cluster.start_part(KubernetesComponent::Scheduler).unwrap();
         cluster.add_nodes(&(1..=nodes.into()).map(node).collect::<Vec<_>>()).unwrap();
         cluster
     };
@@ -144,13 +145,13 @@ fn every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says() 
     let kubelets =
         Kubelets { clusters: &clusters, addresses, folder: folder.path(), programs: BTreeMap::new() };
     let output = std::thread::scope(|scope| {
-        scope.spawn(|| kubelets.play(&ended));
+        scope.spawn(|| kubelets.run(&ended));
         let output = shell.stdin(Stdio::null()).output();
         ended.store(true, Ordering::Relaxed);
         output.unwrap()
     });
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}\n{}", logs(folder.path()));
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{printed}\n{}", logs(folder.path()));
     for cluster in &clusters {
         let left = cluster.kubectl(&["get", "clusterroles,pods,ds,sts", "-A", "-l", PART, "-o", "name"], "");
         assert_eq!(left.unwrap(), "", "in {}", cluster.name());
@@ -161,14 +162,14 @@ fn every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says() 
 
 /// The tail of each program's log.
 fn logs(folder: &Path) -> String {
-    let mut told = String::new();
+    let mut tails = String::new();
     let find = Command::new("find").arg(folder).args(["-path", "*node*/log"]).output().unwrap();
     for path in String::from_utf8_lossy(&find.stdout).lines() {
         let text = std::fs::read_to_string(path).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
-        write!(told, "\n{path}\n{}", lines[lines.len().saturating_sub(15)..].join("\n")).unwrap();
+        write!(tails, "\n{path}\n{}", lines[lines.len().saturating_sub(15)..].join("\n")).unwrap();
     }
-    told
+    tails
 }
 
 /// Label selector for all CODECO objects.

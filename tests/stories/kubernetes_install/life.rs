@@ -107,8 +107,9 @@ fn ready(stage: &Stage) {
     let wait = ["wait", "--for=condition=Ready", "codecoapp/web", "--timeout=90s"];
     if let Err(error) = stage.cluster.kubectl(&wait, "") {
         // Add details that the condition lacks.
-        let told = ["describe", "explain"].map(|word| stage.codeco(&[word, "app/web"]).unwrap_or_else(|e| e));
-        panic!("{error}\n{}", told.join("\n"));
+        let details =
+            ["describe", "explain"].map(|word| stage.codeco(&[word, "app/web"]).unwrap_or_else(|e| e));
+        panic!("{error}\n{}", details.join("\n"));
     }
 }
 
@@ -228,7 +229,7 @@ fn installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_ev
     assert_eq!(pods(&stage), running, "users' pods are not ours to touch");
 
     ordinary_work(&stage);
-    work_of_others(&stage);
+    schedule_foreign_pods(&stage);
     for (chart, namespace) in [("hub", "codeco"), ("node-agent", "agents")] {
         let account = format!("codeco-{chart}");
         let granted = granted(&stage.cluster, namespace, &account);
@@ -238,7 +239,7 @@ fn installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_ev
                 .any(|(group, resource, verb)| [group, resource, verb].iter().any(|word| word.contains('*')))
         );
         compare(chart, &granted, &used(&stage.cluster, namespace, &account))
-            .unwrap_or_else(|told| panic!("{told}"));
+            .unwrap_or_else(|difference| panic!("{difference}"));
     }
 
     let running = pods(&stage);
@@ -308,7 +309,7 @@ fn ordinary_work(stage: &Stage) {
 }
 
 /// Exercises each permission that is granted for scheduling foreign pods.
-fn work_of_others(stage: &Stage) {
+fn schedule_foreign_pods(stage: &Stage) {
     let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
     let allow = r#"{"spec":{"authority":"place"}}"#;
     kubectl(&["patch", "edgecluster", "edge", "--type=merge", "-p", allow], "");
@@ -317,7 +318,7 @@ fn work_of_others(stage: &Stage) {
     let chosen = r"--for=jsonpath={.metadata.annotations.volume\.kubernetes\.io/selected-node}";
     kubectl(&["wait", chosen, "pvc/made", "--timeout=60s"], "");
     // A repeated message updates the existing event.
-    let says = |word: &str| {
+    let await_message = |word: &str| {
         let path = "jsonpath={.status.conditions[0].message}";
         let said = until(word, || {
             let message = kubectl(&["get", "pod", "big", "-o", path], "");
@@ -325,10 +326,10 @@ fn work_of_others(stage: &Stage) {
         });
         said.unwrap();
     };
-    says("3 Insufficient cpu");
+    await_message("3 Insufficient cpu");
     kubectl(&["cordon", "node-2.edge.internal"], "");
-    says("1 node(s) were unschedulable");
+    await_message("1 node(s) were unschedulable");
     kubectl(&["uncordon", "node-2.edge.internal"], "");
-    says("3 Insufficient cpu");
+    await_message("3 Insufficient cpu");
     kubectl(&["delete", "pods", "-l", "of=others"], "");
 }

@@ -66,7 +66,7 @@ fn charts_pass_lint_and_the_api_server_takes_what_three_sets_of_values_make_of_e
 fn charts_refuse_wrong_values_with_a_sentence_that_names_them() {
     let stage = Stage::start(0);
     let hub = "hubs={203.0.113.7:7300}";
-    for (chart, values, told) in [
+    for (chart, values, expected) in [
         ("node-agent", vec![], "hubs: no hub is named"),
         ("node-agent", vec!["hubs={hub.example:7300}"], "expected an IP address and a UDP port"),
         ("node-agent", vec![hub, "imgae.tag=3"], "additional properties 'imgae' not allowed"),
@@ -84,7 +84,7 @@ fn charts_refuse_wrong_values_with_a_sentence_that_names_them() {
         let mut arguments = vec!["template", "x", folder.to_str().unwrap()];
         values.iter().for_each(|value| arguments.extend(["--set", value]));
         let refused = stage.helm(&arguments).unwrap_err();
-        assert!(refused.contains(told), "{chart} {values:?}: {refused}");
+        assert!(refused.contains(expected), "{chart} {values:?}: {refused}");
     }
 }
 
@@ -122,8 +122,8 @@ fn kubectl_runs_codeco_as_a_plugin_that_calls_itself_so() {
     let stage = Stage::start(0);
     let help = stage.plugin(&["explain", "--help"]).unwrap();
     assert!(help.contains("Usage: kubectl codeco explain"), "{help}");
-    let told = stage.plugin(&["explain", "app/web"]).unwrap_err();
-    assert!(told.contains("no context is in use"), "{told}");
+    let error = stage.plugin(&["explain", "app/web"]).unwrap_err();
+    assert!(error.contains("no context is in use"), "{error}");
 }
 
 fn install_command_makes_the_objects_of_the_charts_says_how_far_it_is_and_changes_nothing_when_repeated() {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 pub(crate) struct Program {
     pub(crate) address: Ipv4Addr,
     pub(crate) environment: Vec<(String, String)>,
-    word: &'static str,
+    subcommand: &'static str,
     pod: Value,
     log: PathBuf,
     child: Option<Child>,
@@ -49,7 +49,7 @@ impl Program {
     pub(crate) fn of(
         cluster: &Cluster,
         pod: Value,
-        word: &'static str,
+        subcommand: &'static str,
         address: Ipv4Addr,
         folder: &Path,
     ) -> Self {
@@ -59,7 +59,8 @@ impl Program {
         let volumes = pod["spec"]["volumes"].as_array();
         let claim = volumes
             .and_then(|all| all.iter().find_map(|of| of["persistentVolumeClaim"]["claimName"].as_str()));
-        let folder = folder.join(word).join(claim.map_or_else(|| text("/spec/nodeName"), str::to_owned));
+        let folder =
+            folder.join(subcommand).join(claim.map_or_else(|| text("/spec/nodeName"), str::to_owned));
         std::fs::create_dir_all(&folder).unwrap();
         let account = access(cluster, &namespace, &text("/spec/serviceAccountName"), &folder);
         let mut environment: Vec<(String, String)> = Vec::new();
@@ -98,14 +99,17 @@ impl Program {
                 environment.push((name.to_owned(), value));
             }
         }
-        Self { address, environment, word, pod, log: folder.join("log"), child: None }
+        Self { address, environment, subcommand, pod, log: folder.join("log"), child: None }
     }
 
     /// Starts the program without waiting for it.
     pub(crate) fn start(&mut self) {
         let log = File::options().create(true).append(true).open(&self.log).unwrap();
         let mut command = Command::new(program());
-        command.arg(self.word).env_clear().envs(self.environment.iter().map(|(name, value)| (name, value)));
+        command
+            .arg(self.subcommand)
+            .env_clear()
+            .envs(self.environment.iter().map(|(name, value)| (name, value)));
         let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn();
         self.child = Some(child.unwrap());
     }
@@ -120,7 +124,7 @@ impl Program {
             let port = ports.iter().find(|port| port["name"] == asked["port"]).unwrap();
             let port = u16::try_from(port["containerPort"].as_u64().unwrap()).unwrap();
             let path = asked["path"].as_str().unwrap();
-            let answered = until(&format!("{} answers its {probe}", self.word), || {
+            let answered = until(&format!("{} answers its {probe}", self.subcommand), || {
                 assert!(matches!(child.try_wait(), Ok(None)), "it has ended: {}", read(&self.log));
                 match get((self.address, port).into(), path) {
                     Ok((200, _)) => Ok(()),

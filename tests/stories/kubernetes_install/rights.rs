@@ -77,17 +77,17 @@ pub(crate) fn compare(chart: &str, granted: &BTreeSet<Right>, used: &BTreeSet<Ri
     };
     let missing: Vec<String> = used.difference(granted).map(rule).collect();
     let idle: Vec<String> = granted.difference(used).map(rule).collect();
-    let mut told = String::new();
+    let mut report = String::new();
     if !missing.is_empty() {
-        told += &format!("asked for, but not granted; add:\n{}\n", missing.join("\n"));
+        report += &format!("asked for, but not granted; add:\n{}\n", missing.join("\n"));
     }
     if !idle.is_empty() {
-        told += &format!(
+        report += &format!(
             "granted, but never asked for; take out, or have `life.rs` do what needs it:\n{}\n",
             idle.join("\n")
         );
     }
-    if told.is_empty() { Ok(()) } else { Err(format!("deploy/helm/{chart}/templates/rbac.yaml\n{told}")) }
+    if report.is_empty() { Ok(()) } else { Err(format!("deploy/helm/{chart}/templates/rbac.yaml\n{report}")) }
 }
 
 fn rules_missing_and_superfluous_are_each_told() {
@@ -95,7 +95,7 @@ fn rules_missing_and_superfluous_are_each_told() {
     let both = BTreeSet::from([right("get"), right("list")]);
     let other = BTreeSet::from([right("get"), right("watch")]);
     compare("hub", &both, &both).unwrap();
-    let told = compare("hub", &both, &other).unwrap_err();
-    let (missing, idle) = told.split_once("never asked for").unwrap();
-    assert!(missing.contains("[watch]") && idle.contains("[list]") && !told.contains("[get]"), "{told}");
+    let report = compare("hub", &both, &other).unwrap_err();
+    let (missing, idle) = report.split_once("never asked for").unwrap();
+    assert!(missing.contains("[watch]") && idle.contains("[list]") && !report.contains("[get]"), "{report}");
 }

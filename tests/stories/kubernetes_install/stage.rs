@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use codeco_console::kubernetes::{Cluster, Part, PlayedNode, Tools};
+use codeco_console::kubernetes::{Cluster, KubernetesComponent, KwokNode, Tools};
 use codeco_tests::{kubernetes, program};
 use tempfile::TempDir;
 
@@ -60,7 +60,7 @@ impl Stage {
         let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
         if nodes > 0 {
             // The pods of DaemonSets and StatefulSets need kube-scheduler.
-            cluster.start_part(Part::Scheduler).unwrap();
+            cluster.start_part(KubernetesComponent::Scheduler).unwrap();
             cluster.add_nodes(&(1..=nodes).map(node).collect::<Vec<_>>()).unwrap();
         }
         Self { cluster, tools, folder, addresses: Addresses::default() }
@@ -78,7 +78,7 @@ impl Stage {
 
     /// Runs `codeco` with this test's own contexts file.
     pub(crate) fn codeco(&self, arguments: &[&str]) -> Result<String, String> {
-        heard(&mut self.command(arguments))
+        output_of(&mut self.command(arguments))
     }
 
     /// Runs `kubectl codeco …`, with the plugin on the PATH.
@@ -91,7 +91,7 @@ impl Stage {
         }
         let mut command = Command::new(self.tools.program("kubectl"));
         command.arg("codeco").args(arguments).env("PATH", &folder).env_remove("CODECO_CONTEXT");
-        heard(command.env("CODECO_CONFIG", self.contexts()))
+        output_of(command.env("CODECO_CONFIG", self.contexts()))
     }
 
     fn contexts(&self) -> PathBuf {
@@ -121,17 +121,17 @@ pub(crate) fn helm(
     {
         command.env(variable, folder.join(name));
     }
-    heard(&mut command)
+    output_of(&mut command)
 }
 
-fn heard(command: &mut Command) -> Result<String, String> {
+fn output_of(command: &mut Command) -> Result<String, String> {
     let output = command.stdin(std::process::Stdio::null()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-pub(crate) fn node(number: u32) -> PlayedNode {
+pub(crate) fn node(number: u32) -> KwokNode {
     let (cpu, memory) = ("4".into(), "8Gi".into());
     // Use fully qualified node names, as some providers do.
-    PlayedNode { name: format!("node-{number}.edge.internal"), labels: Vec::new(), cpu, memory }
+    KwokNode { name: format!("node-{number}.edge.internal"), labels: Vec::new(), cpu, memory }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use codeco_tests::netlab::{Active, Fault, Manner, Place, Process};
+use codeco_tests::netlab::{ActiveFault, Fault, Impairment, Place, Process};
 
 use super::trial::{self, Trial, plan};
 use super::{agents, all_but};
@@ -38,7 +38,7 @@ fn choose(random: &mut fastrand::Rng, kind: u32) -> Fault {
         5 => Fault::NoUdp { of: agents(&[one]) },
         6 => Fault::Rate { of: agents(&[one]), kbit: random.u32(16..128) },
         7 => Fault::Down { of: Place::Agent(on_bridge) },
-        8 => Fault::Slow { of: agents(&[on_bridge]), manner: rough(random) },
+        8 => Fault::Slow { of: agents(&[on_bridge]), impairment: random_impairment(random) },
         9 => Fault::Renumbered { of: BEHIND_NAT },
         10 => Fault::FullDisk { of: WITH_SMALL_DISK },
         11 => Fault::Clock { of: WITH_CLOCK, by_seconds: random.i64(-100_000..7_200) },
@@ -50,8 +50,8 @@ fn choose(random: &mut fastrand::Rng, kind: u32) -> Fault {
     }
 }
 
-fn rough(random: &mut fastrand::Rng) -> Manner {
-    Manner {
+fn random_impairment(random: &mut fastrand::Rng) -> Impairment {
+    Impairment {
         delay: Duration::from_millis(random.u64(5..150)),
         jitter: Duration::from_millis(random.u64(0..100)),
         overtaking_percent: random.u8(0..20),
@@ -62,7 +62,7 @@ fn rough(random: &mut fastrand::Rng) -> Manner {
 
 /// The resource that a fault changes (process, disk, clock, interface or queue). Simultaneous faults must not
 /// share one.
-fn thing(fault: &Fault) -> String {
+fn resource_of(fault: &Fault) -> String {
     match fault {
         Fault::Kill(process) | Fault::Pause(process) => match process {
             Process::Hub => "hub".into(),
@@ -82,10 +82,10 @@ fn thing(fault: &Fault) -> String {
 }
 
 /// Active faults and their end times, by the resource that they change.
-type Lasting = BTreeMap<String, (Instant, Active)>;
+type ActiveFaults = BTreeMap<String, (Instant, ActiveFault)>;
 
 fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
-    let plan = trial::Plan {
+    let plan = trial::LabPlan {
         behind_nat: vec![BEHIND_NAT],
         own_clock: vec![WITH_CLOCK],
         small_disk: vec![WITH_SMALL_DISK],
@@ -94,7 +94,7 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
     println!("seed {}; another one: CODECO_TEST_SEED=N", plan.seed);
     let mut random = fastrand::Rng::with_seed(plan.seed);
     let mut trial = Trial::start(&plan);
-    let (began, mut lasting) = (Instant::now(), Lasting::new());
+    let (began, mut lasting) = (Instant::now(), ActiveFaults::new());
     let mut kinds: Vec<u32> = Vec::new();
     while began.elapsed() < LENGTH {
         if lasting.len() < AT_ONCE {
@@ -106,7 +106,7 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
             let length = Duration::from_millis(random.u64(2_000..10_000));
             if let Some(kind) = kinds.pop() {
                 let fault = choose(&mut random, kind);
-                if lasting.contains_key(&thing(&fault)) {
+                if lasting.contains_key(&resource_of(&fault)) {
                     kinds.insert(0, kind);
                 } else {
                     begin(&mut trial, &mut lasting, began, &fault, length);
@@ -125,15 +125,15 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
             .collect();
         for what in &due {
             let (_, fault) = lasting.remove(what).unwrap();
-            fault.heal(&mut trial.field).unwrap();
+            fault.heal(&mut trial.lab_fleet).unwrap();
         }
-        trial.nothing_wrong();
+        trial.check_processes();
         if !due.is_empty() {
-            trial.nothing_lost();
+            trial.check_journals();
         }
     }
     for (_, (_, fault)) in lasting {
-        fault.heal(&mut trial.field).unwrap();
+        fault.heal(&mut trial.lab_fleet).unwrap();
     }
     let healed = Instant::now();
     trial.settle_orders();
@@ -141,11 +141,11 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
     trial.end();
 }
 
-fn begin(trial: &mut Trial, lasting: &mut Lasting, began: Instant, fault: &Fault, length: Duration) {
-    let what = thing(fault);
+fn begin(trial: &mut Trial, lasting: &mut ActiveFaults, began: Instant, fault: &Fault, length: Duration) {
+    let what = resource_of(fault);
     let at = began.elapsed().as_secs_f64();
-    trial.strike(fault);
-    match fault.clone().apply(&mut trial.field) {
+    trial.mark_affected(fault);
+    match fault.clone().apply(&mut trial.lab_fleet) {
         Ok(active) => {
             println!("{at:5.1} s: {fault:?} for {:.1} s", length.as_secs_f64());
             lasting.insert(what, (Instant::now() + length, active));

@@ -2,14 +2,14 @@
 //! namespace, with one fault at a time. During a fault no fenced replica runs twice, and autonomous replicas
 //! keep running. Afterwards the fleet converges to the desired state, and all journals agree.
 //!
-//! See `docs/netlab.md` for the prerequisites and the purpose of each test.
+//! See `docs/testing.md` for the prerequisites and the purpose of each test.
 pub(crate) mod all_at_once;
 mod trial;
 
 use std::time::Duration;
 
 use codeco_protocol::api::{EventView, LinkStatus, LinkView};
-use codeco_tests::netlab::{Fault, Manner, Place, Process};
+use codeco_tests::netlab::{Fault, Impairment, Place, Process};
 use codeco_tests::{FAKETIME, NETWORKS, Story, story};
 use trial::{Trial, plan};
 
@@ -49,21 +49,21 @@ fn all_but(numbers: &[usize]) -> Vec<Place> {
 }
 
 /// Runs a story with one fault on a fleet with the default setup.
-fn plain(name: &str, fault: Fault) {
+fn run_fault(name: &str, fault: Fault) {
     let mut trial = Trial::start(&plan());
-    trial.suffer(name, fault, HOLD, |_| {});
+    trial.run_fault(name, fault, HOLD, |_| {});
     trial.end();
 }
 
 /// Like `run_fault`, for a fault that isolates agent `at`. Its fenced replicas must stop, and all its
 /// replicas must run elsewhere while the fault lasts.
-fn isolating(name: &str, at: usize, fault: Fault) {
-    isolating_for(HOLD, name, at, fault);
+fn run_isolation(name: &str, at: usize, fault: Fault) {
+    run_isolation_for(HOLD, name, at, fault);
 }
 
-fn isolating_for(hold: Duration, name: &str, at: usize, fault: Fault) {
+fn run_isolation_for(hold: Duration, name: &str, at: usize, fault: Fault) {
     let mut trial = Trial::start(&plan());
-    trial.suffer(name, fault, hold, |trial| {
+    trial.run_fault(name, fault, hold, |trial| {
         trial.fenced_have_ended(at);
         trial.replaced(at);
     });
@@ -71,67 +71,67 @@ fn isolating_for(hold: Duration, name: &str, at: usize, fault: Fault) {
 }
 
 fn cluster_that_loses_a_quarter_of_its_packets_converges() {
-    plain("25 % loss", Fault::Loss { of: agents(&FIRST), with: all_but(&[]), percent: 25 });
+    run_fault("25 % loss", Fault::Loss { of: agents(&FIRST), with: all_but(&[]), percent: 25 });
 }
 
 fn node_that_hears_and_is_not_heard_takes_part_again() {
-    isolating("one-way cut", 2, Fault::OneWayCut { from: agents(&[2]), to: all_but(&[2]) });
+    run_isolation("one-way cut", 2, Fault::OneWayCut { from: agents(&[2]), to: all_but(&[2]) });
 }
 
 fn lead_that_is_cut_off_is_followed_by_another_and_takes_part_again() {
-    isolating("cut of a lead", 0, Fault::Cut { of: agents(&[0]), with: all_but(&[0]) });
+    run_isolation("cut of a lead", 0, Fault::Cut { of: agents(&[0]), with: all_but(&[0]) });
 }
 
 fn cluster_that_is_cut_off_keeps_its_work_and_hears_of_what_was_ordered() {
-    plain("cut of a cluster", Fault::Cut { of: agents(&SECOND), with: all_but(&SECOND) });
+    run_fault("cut of a cluster", Fault::Cut { of: agents(&SECOND), with: all_but(&SECOND) });
 }
 
 fn node_without_udp_is_waited_out_and_takes_part_again() {
-    isolating("UDP blocked", 4, Fault::NoUdp { of: agents(&[4]) });
+    run_isolation("UDP blocked", 4, Fault::NoUdp { of: agents(&[4]) });
 }
 
 fn node_on_a_narrow_line_harms_nobody() {
-    plain("16 kbit/s", Fault::Rate { of: agents(&[5]), kbit: 16 });
+    run_fault("16 kbit/s", Fault::Rate { of: agents(&[5]), kbit: 16 });
 }
 
 fn node_whose_interface_is_down_takes_part_again() {
-    isolating("interface down", 1, Fault::Down { of: Place::Agent(1) });
+    run_isolation("interface down", 1, Fault::Down { of: Place::Agent(1) });
 }
 
 fn cluster_on_slow_lines_that_reorder_and_repeat_converges() {
-    let manner = Manner {
+    let impairment = Impairment {
         delay: Duration::from_millis(60),
         jitter: Duration::from_millis(40),
         overtaking_percent: 10,
         doubled_percent: 10,
         lost_percent: 1,
     };
-    plain("slow lines", Fault::Slow { of: agents(&FIRST), manner });
+    run_fault("slow lines", Fault::Slow { of: agents(&FIRST), impairment });
 }
 
 fn lead_that_is_killed_leaves_its_work_running_and_takes_part_again() {
-    plain("agent killed", Fault::Kill(Process::Agent(3)));
+    run_fault("agent killed", Fault::Kill(Process::Agent(3)));
 }
 
 fn hub_that_is_killed_is_not_missed_and_remembers_what_was_ordered() {
-    plain("hub killed", Fault::Kill(Process::Hub));
+    run_fault("hub killed", Fault::Kill(Process::Hub));
 }
 
 fn guard_that_is_killed_takes_its_work_along_and_it_is_started_again() {
-    plain("guard killed", Fault::Kill(Process::Guard(4)));
+    run_fault("guard killed", Fault::Kill(Process::Guard(4)));
 }
 
 fn agent_paused_for_half_a_minute_ends_what_it_may_not_keep_and_takes_part_again() {
-    isolating_for(Duration::from_secs(30), "agent paused", 2, Fault::Pause(Process::Agent(2)));
+    run_isolation_for(Duration::from_secs(30), "agent paused", 2, Fault::Pause(Process::Agent(2)));
 }
 
 fn node_with_a_full_disk_promises_nothing_that_it_cannot_write_and_takes_part_again() {
-    let mut trial = Trial::start(&trial::Plan { small_disk: vec![5], ..plan() });
-    trial.suffer("disk full", Fault::FullDisk { of: 5 }, HOLD, |trial| {
+    let mut trial = Trial::start(&trial::LabPlan { small_disk: vec![5], ..plan() });
+    trial.run_fault("disk full", Fault::FullDisk { of: 5 }, HOLD, |trial| {
         // Cordon the other nodes, which might otherwise get all new replicas.
         trial.cordon_all_but(5, "cordon");
         trial.order_until("its ledger finds the disk full", |trial| {
-            let log = trial.field.log_of(5);
+            let log = trial.lab_fleet.log_of(5);
             let refused = log.lines().find(|l| l.contains("ledger.journal") && l.contains("os error 28"));
             refused.map(drop).ok_or_else(|| log.clone())
         });
@@ -141,30 +141,34 @@ fn node_with_a_full_disk_promises_nothing_that_it_cannot_write_and_takes_part_ag
 }
 
 fn wall_clock_that_jumps_stops_nothing_and_is_told() {
-    let mut trial = Trial::start(&trial::Plan { own_clock: vec![1], ..plan() });
+    let mut trial = Trial::start(&trial::LabPlan { own_clock: vec![1], ..plan() });
     let (day, hour) = (24 * 3_600, 3_600);
-    trial.suffer("wall clock a day back", Fault::Clock { of: 1, by_seconds: -day }, HOLD, |trial| {
+    trial.run_fault("wall clock a day back", Fault::Clock { of: 1, by_seconds: -day }, HOLD, |trial| {
         trial.until("the member tells that the time is unknown", |fleet| {
             let events: Vec<EventView> = fleet.get("events").map_err(|e| e.to_string())?;
-            let told =
+            let is_clock_event =
                 |event: &EventView| event.reason == "ClockUnknown" && event.member.ends_with("edge-1/node-2");
-            if events.iter().any(told) { Ok(()) } else { Err(format!("{} other events", events.len())) }
+            if events.iter().any(is_clock_event) {
+                Ok(())
+            } else {
+                Err(format!("{} other events", events.len()))
+            }
         });
     });
     let before = trial.moved();
-    trial.suffer("wall clock an hour ahead", Fault::Clock { of: 1, by_seconds: hour }, HOLD, |_| {});
+    trial.run_fault("wall clock an hour ahead", Fault::Clock { of: 1, by_seconds: hour }, HOLD, |_| {});
     assert_eq!(trial.moved(), before, "the wall clock decides about nothing that runs");
     trial.end();
 }
 
 fn members_behind_routers_are_relayed_and_survive_another_address() {
-    let mut trial = Trial::start(&trial::Plan { behind_nat: vec![4, 5], ..plan() });
+    let mut trial = Trial::start(&trial::LabPlan { behind_nat: vec![4, 5], ..plan() });
     trial.until("two members behind routers are linked through a relay", |fleet| {
         let links: Vec<LinkView> = fleet.get("links").map_err(|e| e.to_string())?;
         let of_both = |link: &&LinkView| link.from == "edge-2/node-2" && link.to == "edge-2/node-3";
         let via = links.iter().filter(|link| link.status == LinkStatus::Up).find(of_both);
         via.and_then(|link| link.via.clone()).ok_or_else(|| format!("{links:#?}"))
     });
-    trial.suffer("router renumbered", Fault::Renumbered { of: 5 }, HOLD, |_| {});
+    trial.run_fault("router renumbered", Fault::Renumbered { of: 5 }, HOLD, |_| {});
     trial.end();
 }

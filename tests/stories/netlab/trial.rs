@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::{AppView, List, NodeStatus, NodeView, ReplicaView};
-use codeco_tests::accounts::{audit, continued, resurrected, undecided_ends};
-pub(crate) use codeco_tests::netlab::Plan;
-use codeco_tests::netlab::{Fault, Field, Place, Process};
+use codeco_tests::accounts::{audit, lost_records, resurrected, unexplained_closes};
+pub(crate) use codeco_tests::netlab::LabPlan;
+use codeco_tests::netlab::{Fault, LabFleet, Place, Process};
 use codeco_tests::{
-    Books, FENCED, Fleet, Lease, Shape, Trouble, Watch, WorkloadProcess, app, is_alive, never, until,
-    workloads,
+    FENCED, Fleet, FleetJournals, FleetShape, Lease, TestError, Watch, WorkloadProcess, app, is_alive, never,
+    until, workloads,
 };
 
-const SHAPE: Shape = Shape { clusters: 2, nodes: 3, lease: Lease::Ends };
+const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Short };
 /// Fenced and autonomous replicas, each, of the long-lived application.
 const EACH: u32 = 6;
 /// The same for the short-lived applications. An «order» replaces one of these with the next.
@@ -22,37 +22,37 @@ const EACH_ORDERED: u32 = 2;
 const ORDERS_MAX: u32 = 40;
 const BETWEEN_ORDERS: Duration = Duration::from_millis(1_500);
 
-pub(crate) fn plan() -> Plan {
+pub(crate) fn plan() -> LabPlan {
     let seed = std::env::var("CODECO_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
-    Plan { seed, shape: SHAPE, behind_nat: Vec::new(), own_clock: Vec::new(), small_disk: Vec::new() }
+    LabPlan { seed, shape: SHAPE, behind_nat: Vec::new(), own_clock: Vec::new(), small_disk: Vec::new() }
 }
 
 /// A lab fleet with replicas on every machine.
 pub(crate) struct Trial {
-    pub(crate) field: Field,
+    pub(crate) lab_fleet: LabFleet,
     watch: Watch,
     /// The journals as last read.
-    books: Books,
+    books: FleetJournals,
     /// Processes of the long-lived application, by machine.
     work: BTreeMap<Place, Vec<WorkloadProcess>>,
     /// Machines that a fault has affected.
-    struck: BTreeSet<Place>,
+    affected: BTreeSet<Place>,
     /// The wanted applications, with their replica counts.
     wanted: BTreeMap<String, u32>,
     /// Uids of the deleted applications.
     deleted: Vec<String>,
     orders: u32,
     /// The outcome of the last order for each application during the storm.
-    storm: BTreeMap<String, Known>,
+    storm: BTreeMap<String, OrderOutcome>,
 }
 
 /// The outcome of the last order for an application.
 #[derive(Debug, Clone, Copy)]
-enum Known {
+enum OrderOutcome {
     /// Accepted, with the number of replicas of each kind, or `None` for a deletion.
-    Yes(Option<u32>),
+    Accepted(Option<u32>),
     /// The response was lost, or the order was refused.
-    No,
+    Unknown,
 }
 
 fn is_fenced(process: &WorkloadProcess) -> bool {
@@ -60,9 +60,9 @@ fn is_fenced(process: &WorkloadProcess) -> bool {
 }
 
 impl Trial {
-    pub(crate) fn start(plan: &Plan) -> Self {
+    pub(crate) fn start(plan: &LabPlan) -> Self {
         let began = Instant::now();
-        let field = Field::start(plan).unwrap();
+        let field = LabFleet::start(plan).unwrap();
         let watch = Watch::start(field.fleet.state());
         let first = "order-1".to_owned();
         for (name, each) in [("alpha", EACH), (&first, EACH_ORDERED)] {
@@ -88,11 +88,21 @@ impl Trial {
         }
         println!("ready with work after {:.1} s", began.elapsed().as_secs_f64());
         let (struck, deleted) = (BTreeSet::new(), Vec::new());
-        Self { field, watch, books, work, struck, wanted, deleted, orders: 1, storm: BTreeMap::new() }
+        Self {
+            lab_fleet: field,
+            watch,
+            books,
+            work,
+            affected: struck,
+            wanted,
+            deleted,
+            orders: 1,
+            storm: BTreeMap::new(),
+        }
     }
 
-    pub(crate) fn until<T>(&self, what: &str, look: impl FnMut(&Fleet) -> Result<T, String>) -> T {
-        self.field.fleet.until(what, look).unwrap()
+    pub(crate) fn until<T>(&self, what: &str, poll: impl FnMut(&Fleet) -> Result<T, String>) -> T {
+        self.lab_fleet.fleet.until(what, poll).unwrap()
     }
 
     /// Waits until no fenced replica runs on that agent's machine.
@@ -100,17 +110,17 @@ impl Trial {
         let mine =
             self.work.get(&Place::Agent(at)).into_iter().flatten().filter(|process| is_fenced(process));
         let mine: Vec<_> = mine.collect();
-        let look = || {
-            self.nothing_wrong();
+        let poll = || {
+            self.check_processes();
             let left: Vec<_> = mine.iter().filter(|process| is_alive(process)).collect();
             if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
         };
-        until("what needs a lease has ended with it", look).unwrap();
+        until("what needs a lease has ended with it", poll).unwrap();
     }
 
     /// Waits until all replicas of the long-lived application are ready on machines other than this agent's.
     pub(crate) fn replaced(&self, at: usize) {
-        let agent = &self.field.fleet.local.agents()[at];
+        let agent = &self.lab_fleet.fleet.local.agents()[at];
         let (cluster, node) = (agent.cluster.clone(), agent.name.clone());
         self.until("all that ran there is ready elsewhere", |fleet| {
             let rows = fleet.replicas().map_err(|e| e.to_string())?;
@@ -130,13 +140,13 @@ impl Trial {
     }
 
     /// Asserts that the autonomous replicas on the selected machines still have their original processes.
-    fn free_run_on(&self, on: impl Fn(Place) -> bool, when: &str) {
+    fn assert_autonomous_alive(&self, on: impl Fn(Place) -> bool, when: &str) {
         for (place, processes) in &self.work {
             for process in processes.iter().filter(|process| on(*place) && !is_fenced(process)) {
                 assert!(
                     is_alive(process),
                     "{process:?} on {place:?} was ended {when}; events:\n{}",
-                    self.field.fleet.codeco(&["get", "events"]).unwrap_or_default()
+                    self.lab_fleet.fleet.codeco(&["get", "events"]).unwrap_or_default()
                 );
             }
         }
@@ -144,7 +154,7 @@ impl Trial {
 
     /// Deletes the current short-lived application and applies the next.
     fn order(&mut self) {
-        let fleet = &self.field.fleet;
+        let fleet = &self.lab_fleet.fleet;
         let name = format!("order-{}", self.orders);
         let apps = fleet.apps().unwrap();
         let uid = apps.iter().find(|app| app.name.as_str() == name).unwrap().uid;
@@ -160,47 +170,52 @@ impl Trial {
 
     /// Waits until the fleet has converged to all orders, and checks the journals.
     fn settle(&mut self) {
-        self.field.wait_ready().unwrap();
+        self.lab_fleet.wait_ready().unwrap();
         let wanted: Vec<(String, u32)> = self.wanted.clone().into_iter().collect();
         self.until("every node is as good as any", |fleet| {
             let nodes: Vec<NodeView> = fleet.nodes().map_err(|e| e.to_string())?;
             let well = nodes.iter().filter(|node| node.ready && node.status == NodeStatus::Ready).count();
-            if well == self.field.fleet.local.agents().len() { Ok(()) } else { Err(format!("{nodes:#?}")) }
+            if well == self.lab_fleet.fleet.local.agents().len() {
+                Ok(())
+            } else {
+                Err(format!("{nodes:#?}"))
+            }
         });
-        let books = self.field.fleet.settle(&wanted).unwrap();
-        Trouble::unless_empty(continued(&self.books, &books)).unwrap();
-        Trouble::unless_empty(undecided_ends(&books)).unwrap();
+        let books = self.lab_fleet.fleet.settle(&wanted).unwrap();
+        TestError::unless_empty(lost_records(&self.books, &books)).unwrap();
+        TestError::unless_empty(unexplained_closes(&books)).unwrap();
         self.books = books;
     }
 
     /// Runs `cordon` or `uncordon`, as given by `what`, on all nodes except one.
     pub(crate) fn cordon_all_but(&self, at: usize, what: &str) {
-        for (_, agent) in self.field.fleet.local.agents().iter().enumerate().filter(|(other, _)| *other != at)
+        for (_, agent) in
+            self.lab_fleet.fleet.local.agents().iter().enumerate().filter(|(other, _)| *other != at)
         {
-            self.field.fleet.codeco(&[what, &format!("{}/{}", agent.cluster, agent.name)]).unwrap();
+            self.lab_fleet.fleet.codeco(&[what, &format!("{}/{}", agent.cluster, agent.name)]).unwrap();
         }
     }
 
     /// Gives orders until the closure returns `Ok`. Some faults affect a member only when it has something to
     /// journal or send.
-    pub(crate) fn order_until<T>(&mut self, what: &str, look: impl Fn(&Self) -> Result<T, String>) -> T {
+    pub(crate) fn order_until<T>(&mut self, what: &str, poll: impl Fn(&Self) -> Result<T, String>) -> T {
         for _ in 0..ORDERS_MAX {
             let soon = Instant::now() + BETWEEN_ORDERS;
             while Instant::now() < soon {
-                match look(self) {
+                match poll(self) {
                     Ok(found) => return found,
                     Err(_) => std::thread::sleep(Duration::from_millis(50)),
                 }
             }
             self.order();
         }
-        panic!("gave {ORDERS_MAX} orders in vain until {what}: {:?}", look(self).err());
+        panic!("gave {ORDERS_MAX} orders in vain until {what}: {:?}", poll(self).err());
     }
 
     /// Injects one fault, heals it, and waits for convergence. Orders are given during the fault, or just
     /// before it if it hits the hub. The fault lasts at least `hold`, longer than a lease, and until `during`
     /// returns.
-    pub(crate) fn suffer(
+    pub(crate) fn run_fault(
         &mut self,
         name: &str,
         fault: Fault,
@@ -211,22 +226,22 @@ impl Trial {
         if strikes_hub {
             self.order();
         }
-        self.strike(&fault);
+        self.mark_affected(&fault);
         let all_run_on = fault.leaves_work_alone();
-        let (began, lasting) = (Instant::now(), fault.apply(&mut self.field).unwrap());
+        let (began, lasting) = (Instant::now(), fault.apply(&mut self.lab_fleet).unwrap());
         if !strikes_hub {
             self.order();
         }
         // Killing or stopping the hub takes effect at once, so no order is sent to it here.
-        let effect = self.order_until("the fault has an effect", |trial| lasting.bites(&trial.field));
+        let effect = self.order_until("the fault has an effect", |trial| lasting.evidence(&trial.lab_fleet));
         during(self);
-        let hold = hold.max(self.field.fleet.lease() + Duration::from_secs(1));
+        let hold = hold.max(self.lab_fleet.fleet.lease() + Duration::from_secs(1));
         std::thread::sleep(hold.saturating_sub(began.elapsed()));
-        self.nothing_wrong();
-        self.free_run_on(|_| all_run_on, &format!("by {name}"));
-        self.nothing_lost();
+        self.check_processes();
+        self.assert_autonomous_alive(|_| all_run_on, &format!("by {name}"));
+        self.check_journals();
         let lasted = began.elapsed();
-        lasting.heal(&mut self.field).unwrap();
+        lasting.heal(&mut self.lab_fleet).unwrap();
         let healed = Instant::now();
         self.settle();
         println!(
@@ -242,13 +257,14 @@ impl Trial {
         let name = format!("storm-{}", random.u32(0..3));
         let each = if random.u8(0..3) == 0 { None } else { Some(random.u32(1..=3)) };
         let done = self.ask_hub(&name, each);
-        self.storm.insert(name.clone(), if done { Known::Yes(each) } else { Known::No });
+        self.storm
+            .insert(name.clone(), if done { OrderOutcome::Accepted(each) } else { OrderOutcome::Unknown });
     }
 
     /// Sends an order to the hub only, so that no other member becomes the home. Returns `true` if it was
     /// accepted.
     fn ask_hub(&mut self, name: &str, each: Option<u32>) -> bool {
-        let fleet = &self.field.fleet;
+        let fleet = &self.lab_fleet.fleet;
         if let Some(each) = each {
             let file = fleet.write_manifest(name, &app(name, each, each)).unwrap();
             return fleet.codeco_at_hub(&["apply", "-f", &file]).is_ok();
@@ -263,11 +279,11 @@ impl Trial {
 
     /// Replaces each order of unknown outcome with a new one, and waits until the fleet has converged.
     pub(crate) fn settle_orders(&mut self) {
-        self.field.wait_ready().unwrap();
+        self.lab_fleet.wait_ready().unwrap();
         for (name, known) in std::mem::take(&mut self.storm) {
             let each = match known {
-                Known::Yes(each) => each,
-                Known::No => {
+                OrderOutcome::Accepted(each) => each,
+                OrderOutcome::Unknown => {
                     let again = until("the hub takes an order", || {
                         if self.ask_hub(&name, Some(2)) { Ok(()) } else { Err(name.clone()) }
                     });
@@ -283,22 +299,25 @@ impl Trial {
     }
 
     /// Marks the fault's machines as affected.
-    pub(crate) fn strike(&mut self, fault: &Fault) {
-        self.struck.extend(fault.struck());
+    pub(crate) fn mark_affected(&mut self, fault: &Fault) {
+        self.affected.extend(fault.affected());
     }
 
     /// Checks the invariants on processes: no fenced replica runs twice, and autonomous replicas keep running
     /// on machines that no fault has affected.
-    pub(crate) fn nothing_wrong(&self) {
+    pub(crate) fn check_processes(&self) {
         never("two copies of what may run once", &self.watch.so_far().doubles);
-        self.free_run_on(|place| !self.struck.contains(&place), "though nothing has happened to its machine");
+        self.assert_autonomous_alive(
+            |place| !self.affected.contains(&place),
+            "though nothing has happened to its machine",
+        );
     }
 
     /// Checks the invariants on journals: every running process was promised, and no record is lost.
-    pub(crate) fn nothing_lost(&mut self) {
-        let (books, found) = audit(self.field.fleet.state()).unwrap();
-        Trouble::unless_empty(found).unwrap();
-        Trouble::unless_empty(continued(&self.books, &books)).unwrap();
+    pub(crate) fn check_journals(&mut self) {
+        let (books, found) = audit(self.lab_fleet.fleet.state()).unwrap();
+        TestError::unless_empty(found).unwrap();
+        TestError::unless_empty(lost_records(&self.books, &books)).unwrap();
         self.books = books;
     }
 
@@ -309,13 +328,13 @@ impl Trial {
         self.order();
         self.settle();
         for uid in gone {
-            Trouble::unless_empty(resurrected(&at_rest, &self.books, &uid)).unwrap();
+            TestError::unless_empty(resurrected(&at_rest, &self.books, &uid)).unwrap();
         }
-        self.nothing_wrong();
-        self.nothing_lost();
+        self.check_processes();
+        self.check_journals();
         let watched = self.watch.end();
         assert!(watched.seen > 0, "a watch that sees nothing proves nothing");
         never("two copies of what may run once", &watched.doubles);
-        assert_eq!(self.field.fleet.stop().unwrap(), Vec::<String>::new(), "left over");
+        assert_eq!(self.lab_fleet.fleet.stop().unwrap(), Vec::<String>::new(), "left over");
     }
 }

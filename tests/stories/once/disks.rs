@@ -24,17 +24,17 @@ fn hub_restored_from_a_backup_keeps_what_was_moved_deleted_and_applied_since() {
     let from = drill.run("db", FENCE).cluster.unwrap();
     drill.run("gone", FENCE);
     drill.fleet.local.kill(None);
-    drill.follow("Back up a hub", 0).unwrap();
+    drill.run_documented_steps("Back up a hub", 0).unwrap();
     drill.start_hub();
     drill.ready("db", 1);
     drill.delete("gone");
-    drill.say(&format!("drain cluster/{from}"));
+    drill.codeco(&format!("drain cluster/{from}"));
     let before = [drill.ready("db", 2), drill.run("new", FENCE)];
     // A second mandate for `db` would have to go to another cluster.
-    drill.say(&format!("cordon {}", drill.name(drill.agent_of(&before[0]))));
+    drill.codeco(&format!("cordon {}", drill.name(drill.agent_of(&before[0]))));
 
     drill.fleet.local.kill(None);
-    drill.follow("Restore a hub", 0).unwrap();
+    drill.run_documented_steps("Restore a hub", 0).unwrap();
     drill.start_hub();
     drill.event("JournalBehind");
     drill.gone("gone");
@@ -54,7 +54,7 @@ fn site_restored_from_a_snapshot_gives_up_what_was_moved_and_deleted_since() {
     drill.run("gone", &format!("partitionPolicy: autonomous, clusterSelector: {{site: {from}}}"));
     copy_disk(&drill.folder(site), &drill.path("snapshot"));
     drill.delete("gone");
-    drill.say(&format!("drain cluster/{from}"));
+    drill.codeco(&format!("drain cluster/{from}"));
     let moved = drill.ready("db", 2);
 
     drill.switch_off(site);
@@ -75,7 +75,7 @@ fn lost_site_switched_on_without_the_hub_starts_only_what_may_start_alone() {
     let (site, lost) = (drill.agent_of(&row), row.cluster.unwrap());
     drill.run("pump", &format!("{FENCE}, coldStart: alone, clusterSelector: {{site: {lost}}}"));
     drill.switch_off(site);
-    drill.say(&format!("cluster lost {lost}"));
+    drill.codeco(&format!("cluster lost {lost}"));
     drill.ready("db", 2);
 
     drill.fleet.local.kill(None);
@@ -119,7 +119,7 @@ fn start_a_copy(drill: &mut Drill, node: usize) {
 fn node_that_joins_another_cluster_takes_nothing_along() {
     let mut drill = Drill::start(2, 2);
     let (lead, node) = drill.run_off_the_lead(FENCE_AT_EDGE_1);
-    let (command, token) = (drill.command_of(node), drill.say("token create --cluster edge-2"));
+    let (command, token) = (drill.command_of(node), drill.codeco("token create --cluster edge-2"));
     drill.fleet.local.kill(Some(node));
     for file in ["member.key", "member.pem"] {
         fs::remove_file(drill.folder(node).join(file)).unwrap();
@@ -144,10 +144,10 @@ fn machine_replaced_under_its_name_takes_work_and_the_old_one_is_forgotten() {
     drill.run("db", &format!("{FENCE}, nodeSelector: {{kubernetes.io/hostname: node-3}}"));
     let command = drill.command_of(2);
     drill.switch_off(2);
-    drill.follow(PAGE, 0).unwrap();
+    drill.run_documented_steps(PAGE, 0).unwrap();
     install(&mut drill, command);
     drill.ready("db", 2);
-    drill.until("the old one is missed", || drill.follow(PAGE, 1));
+    drill.until("the old one is missed", || drill.run_documented_steps(PAGE, 1));
     drill.until("three nodes, all ready", || {
         drill.fleet.nodes().ok().filter(|nodes| nodes.len() == 3 && nodes.iter().all(|node| node.ready))
     });
@@ -160,11 +160,11 @@ fn only_machine_of_a_site_is_replaced_only_after_its_loss_is_declared() {
     drill.switch_off(0);
     let founding = ["token", "create", "--cluster", "edge-1", "--founds"];
     never("a second founder", drill.fleet.codeco(&founding).ok());
-    drill.follow("Replace the only machine of a site", 0).unwrap();
+    drill.run_documented_steps("Replace the only machine of a site", 0).unwrap();
     // The cluster stays declared lost when the hub closes the old machine's connection, which had not timed
     // out yet.
     drill.event("TrustChanged");
-    drill.say(&founding.join(" "));
+    drill.codeco(&founding.join(" "));
     install(&mut drill, command);
     drill.ready("db", 2);
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use codeco_protocol::api::{ClusterView, EventView, ReplicaView};
-use codeco_tests::{Fleet, Lease, Shape, mentioning, never, program};
+use codeco_tests::{Fleet, FleetShape, Lease, mentioning, never, program};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::stage::workspace;
@@ -21,7 +21,7 @@ pub(super) struct Drill {
 
 impl Drill {
     pub(super) fn start(clusters: u32, nodes: u32) -> Self {
-        let fleet = Fleet::start_with(Shape { clusters, nodes, lease: Lease::Ends }, true).unwrap();
+        let fleet = Fleet::start_with(FleetShape { clusters, nodes, lease: Lease::Short }, true).unwrap();
         Self { fleet, others: Vec::new(), expects_two: false }
     }
 
@@ -30,7 +30,7 @@ impl Drill {
     }
 
     #[track_caller]
-    pub(super) fn say(&self, command: &str) -> String {
+    pub(super) fn codeco(&self, command: &str) -> String {
         self.fleet.codeco(&command.split(' ').collect::<Vec<_>>()).unwrap()
     }
 
@@ -70,7 +70,7 @@ spec:
 
     /// Applies an application and waits for its first copy.
     pub(super) fn run(&self, name: &str, placement: &str) -> ReplicaView {
-        self.say(&format!("apply -f {}", self.manifest(name, placement)));
+        self.codeco(&format!("apply -f {}", self.manifest(name, placement)));
         self.ready(name, 1)
     }
 
@@ -85,9 +85,9 @@ spec:
     }
 
     #[track_caller]
-    pub(super) fn until<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    pub(super) fn until<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         let found = self.fleet.until(what, |fleet| {
-            let found = look();
+            let found = poll();
             never(
                 "two copies of one name",
                 fs::read_to_string(self.path("twice")).ok().filter(|_| !self.expects_two),
@@ -117,7 +117,7 @@ spec:
     }
 
     pub(super) fn delete(&self, name: &str) {
-        self.say(&format!("delete app {name}"));
+        self.codeco(&format!("delete app {name}"));
         self.gone(name);
     }
 
@@ -154,9 +154,9 @@ spec:
     /// Runs `db` in the first cluster on a node that is not the lead. Returns the lead and that node.
     pub(super) fn run_off_the_lead(&self, placement: &str) -> (usize, usize) {
         let lead = self.until("a lead", || self.fleet.get::<ClusterView>("clusters").ok()?.remove(0).lead);
-        self.say(&format!("cordon edge-1/{lead}"));
+        self.codeco(&format!("cordon edge-1/{lead}"));
         let row = self.run("db", placement);
-        self.say(&format!("uncordon edge-1/{lead}"));
+        self.codeco(&format!("uncordon edge-1/{lead}"));
         (self.agent(&format!("edge-1/{lead}")), self.agent_of(&row))
     }
 
@@ -175,7 +175,7 @@ spec:
     /// Partitions the first agent, or its replacement. Waits for the fault to start, which happens after the
     /// command returns.
     pub(super) fn cut_off(&self, seconds: u64) {
-        self.say(&format!("fault partition {} --for {seconds}s", self.name(0)));
+        self.codeco(&format!("fault partition {} --for {seconds}s", self.name(0)));
         self.until("the cut", || {
             let logs = ["edge-1-node-1", "other-0"].map(|name| self.fleet.local.log_path(name));
             let mut logs = logs.iter().filter_map(|path| fs::read_to_string(path).ok());
@@ -220,7 +220,7 @@ spec:
     }
 
     /// Runs a code block under a heading of docs/restore.md. Returns `None` if a command fails.
-    pub(super) fn follow(&self, heading: &str, block: usize) -> Option<()> {
+    pub(super) fn run_documented_steps(&self, heading: &str, block: usize) -> Option<()> {
         let page = fs::read_to_string(workspace("docs/restore.md")).unwrap();
         let section =
             page.split("\n## ").find(|section| section.starts_with(&format!("{heading}\n"))).unwrap();

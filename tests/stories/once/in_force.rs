@@ -16,11 +16,11 @@ fn fence_set_while_a_node_is_away_waits_for_that_node() {
     let mut drill = Drill::start(1, 2);
     let (lead, node) = drill.run_off_the_lead("partitionPolicy: autonomous");
     // Cordon the lead, so that no second autonomous copy starts even if the change arrives late.
-    drill.say(&format!("cordon {}", drill.name(lead)));
+    drill.codeco(&format!("cordon {}", drill.name(lead)));
     drill.fleet.local.kill(Some(node));
-    drill.say(&format!("apply -f {}", drill.manifest("db", FENCE)));
+    drill.codeco(&format!("apply -f {}", drill.manifest("db", FENCE)));
     drill.event("AwaitsNode");
-    drill.say(&format!("uncordon {}", drill.name(lead)));
+    drill.codeco(&format!("uncordon {}", drill.name(lead)));
     drill.run("other", FENCE);
     drill.fleet.local.start_agent(node).unwrap();
     drill.ready("db", 2);

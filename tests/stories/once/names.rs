@@ -24,7 +24,7 @@ fn file_applied_at_two_members_at_once_is_one_application() {
     drill.until("the agent answers", || drill.fleet.codeco_at(0, &["get", "apps"]).ok());
     for name in ["a", "b", "c"] {
         let apply = ["apply", "-f", &drill.manifest(name, FENCE)];
-        let mut at_hub = drill.fleet.begin(&apply).unwrap();
+        let mut at_hub = drill.fleet.spawn_codeco(&apply).unwrap();
         let at_agent = drill.fleet.codeco_at(0, &apply);
         assert!(at_hub.wait().unwrap().success() || at_agent.is_ok(), "{at_agent:?}");
         one_is_listed(&drill);
@@ -38,15 +38,15 @@ fn apply_whose_hub_dies_before_it_answers_goes_to_no_other_member() {
     // The hub responds only once a keeper has the backup, so stopping the agents delays the response.
     drill.signal_agents(Signal::STOP);
     let journal = drill.fleet.local.hub_state().join("home.journal");
-    let apply = drill.fleet.begin(&["apply", "-f", &drill.manifest("db", FENCE)]).unwrap();
+    let apply = drill.fleet.spawn_codeco(&["apply", "-f", &drill.manifest("db", FENCE)]).unwrap();
     crate::stage::until("the hub has written it down", || {
         let written = String::from_utf8_lossy(&fs::read(&journal).unwrap()).contains("db.lock");
         written.then_some(()).ok_or_else(String::new)
     });
     drill.fleet.local.kill(None);
     drill.signal_agents(Signal::CONT);
-    let said = String::from_utf8(apply.wait_with_output().unwrap().stderr).unwrap();
-    assert!(said.contains("no other member was asked"), "{said}");
+    let printed = String::from_utf8(apply.wait_with_output().unwrap().stderr).unwrap();
+    assert!(printed.contains("no other member was asked"), "{printed}");
     drill.start_hub();
     drill.ready("db", 1);
     one_is_listed(&drill);
@@ -66,12 +66,12 @@ fn hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over() {
     assert!(drill.refusal(&apply).contains("codeco take-over app db"));
     assert!(drill.refusal("take-over app other").contains("keeps a copy of app default/other"));
 
-    drill.until("the old hub is missed", || drill.follow("A home that will not return", 0));
-    assert!(drill.say(&apply).contains("unchanged"));
+    drill.until("the old hub is missed", || drill.run_documented_steps("A home that will not return", 0));
+    assert!(drill.codeco(&apply).contains("unchanged"));
     drill.event("Rehomed");
     assert_eq!(drill.ready("db", 1).token, before.token);
     drill.delete("db");
-    drill.say(&apply);
+    drill.codeco(&apply);
     drill.ready("db", 2);
 }
 
@@ -96,8 +96,8 @@ fn name_taken_on_both_sides_of_a_cut_is_seen_to_run_twice_and_the_later_one_goes
     });
     let metrics = get(drill.fleet.local.agents()[1].http(), "/metrics").unwrap().1;
     let both = format!("on edge-1/node-1 under token {first} and on edge-2/node-1 under token {second}");
-    for said in [condition, metrics, drill.event("RunsTwice").message] {
-        assert!(said.contains(&both), "{said}");
+    for text in [condition, metrics, drill.event("RunsTwice").message] {
+        assert!(text.contains(&both), "{text}");
     }
     drill.start_hub();
     drill.event("NameTaken");

@@ -41,7 +41,7 @@ pub(super) fn check_issuers(
     let is_root = |shown: &CertificateDer<'_>| roots.iter().any(|root| root.as_ref() == shown.as_ref());
     for above in presented.iter().filter(|above| !is_root(above)) {
         let issuer = IssuerId::of_certificate(above)?;
-        if !issuer.may_name(&id) {
+        if !issuer.may_certify(&id) {
             return Err(ChainError::Scope { issuer: issuer.to_string(), id: id.to_string() });
         }
     }

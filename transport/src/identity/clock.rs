@@ -13,7 +13,7 @@ use super::files::{self, FileError};
 /// A wall clock that shows a time before 2026 is known to be wrong.
 const EARLIEST: WallTime = WallTime(1_767_225_600_000);
 /// Interval between writes of the current time to disk.
-const NOTE_EVERY: Duration = Duration::from_secs(300);
+const PERSIST_EVERY: Duration = Duration::from_secs(300);
 
 /// A wall clock that never goes back before the last persisted time.
 ///
@@ -27,7 +27,7 @@ pub struct TrustClock {
     wall: Arc<dyn Fn() -> WallTime + Send + Sync>,
     floor: Arc<Mutex<Floor>>,
     /// True if the floor advances with the monotonic clock.
-    runs: bool,
+    floor_advances: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -53,26 +53,26 @@ impl TrustClock {
             WallTime(u64::try_from(shown).unwrap_or(0))
         });
         clock.raise_floor(EARLIEST);
-        Self { runs: true, ..clock }
+        Self { floor_advances: true, ..clock }
     }
 
     /// Creates a clock over any time source, for tests and simulators. Its floor does not advance.
     pub fn with_source(wall: impl Fn() -> WallTime + Send + Sync + 'static) -> Self {
         let floor = Floor { at: WallTime(0), since: Instant::now() };
-        Self { wall: Arc::new(wall), floor: Arc::new(Mutex::new(floor)), runs: false }
+        Self { wall: Arc::new(wall), floor: Arc::new(Mutex::new(floor)), floor_advances: false }
     }
 
     /// Raises the floor to `time`, so that no earlier time is returned from now on. Never lowers it.
     pub fn raise_floor(&self, time: WallTime) {
         let mut floor = self.floor.lock().unwrap_or_else(PoisonError::into_inner);
-        if time > self.present(*floor) {
+        if time > self.advanced(*floor) {
             *floor = Floor { at: time, since: Instant::now() };
         }
     }
 
     /// Returns the floor, advanced by the time elapsed since it was set.
-    fn present(&self, floor: Floor) -> WallTime {
-        let run = if self.runs { floor.since.elapsed() } else { Duration::ZERO };
+    fn advanced(&self, floor: Floor) -> WallTime {
+        let run = if self.floor_advances { floor.since.elapsed() } else { Duration::ZERO };
         WallTime(floor.at.0.saturating_add(u64::try_from(run.as_millis()).unwrap_or(u64::MAX)))
     }
 
@@ -85,7 +85,7 @@ impl TrustClock {
     pub fn now(&self) -> WallTime {
         // Use the advancing floor only while the wall clock is wrong; two correct clocks need no comparison.
         let (wall, floor) = ((self.wall)(), self.floor());
-        if wall >= floor.at { wall } else { self.present(floor) }
+        if wall >= floor.at { wall } else { self.advanced(floor) }
     }
 
     /// Returns `true` if the wall clock is before the floor, so that the real time is unknown.
@@ -96,7 +96,7 @@ impl TrustClock {
 
     /// Returns the time at which to validate a certificate that is valid from `not_before`. While the local
     /// clock is unknown, a date signed by a trusted authority is assumed to have passed.
-    pub(super) fn judging(&self, not_before: WallTime) -> WallTime {
+    pub(super) fn validation_time(&self, not_before: WallTime) -> WallTime {
         let now = self.now();
         if self.is_behind() { now.max(not_before) } else { now }
     }
@@ -121,14 +121,14 @@ impl fmt::Debug for TrustClock {
 
 /// A file that persists the current time for the next start.
 #[derive(Debug)]
-pub struct ClockNote {
+pub struct ClockFile {
     path: PathBuf,
     clock: TrustClock,
     began: WallTime,
-    noted: Mutex<WallTime>,
+    persisted: Mutex<WallTime>,
 }
 
-impl ClockNote {
+impl ClockFile {
     /// Reads the time stored at `path`, if any, raises the clock's floor to it, and stores the current time.
     /// Each life of a process therefore begins later than the previous one, regardless of the wall clock.
     ///
@@ -148,7 +148,7 @@ impl ClockNote {
             Err(error) => return Err(error),
         }
         let (path, clock, began) = (path.to_owned(), clock.clone(), clock.now());
-        let note = Self { path, clock, began, noted: Mutex::new(WallTime(0)) };
+        let note = Self { path, clock, began, persisted: Mutex::new(WallTime(0)) };
         note.write(began)?;
         Ok(note)
     }
@@ -163,16 +163,16 @@ impl ClockNote {
     ///
     /// # Errors
     /// [`FileError`].
-    pub fn keep(&self) -> Result<(), FileError> {
+    pub fn persist_if_due(&self) -> Result<(), FileError> {
         let now = self.clock.now();
-        let noted = *self.noted.lock().unwrap_or_else(PoisonError::into_inner);
-        let every = u64::try_from(NOTE_EVERY.as_millis()).unwrap_or(u64::MAX);
+        let noted = *self.persisted.lock().unwrap_or_else(PoisonError::into_inner);
+        let every = u64::try_from(PERSIST_EVERY.as_millis()).unwrap_or(u64::MAX);
         if now.0 >= noted.0.saturating_add(every) { self.write(now) } else { Ok(()) }
     }
 
     fn write(&self, now: WallTime) -> Result<(), FileError> {
         files::write_private(&self.path, now.0.to_string().as_bytes())?;
-        *self.noted.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *self.persisted.lock().unwrap_or_else(PoisonError::into_inner) = now;
         Ok(())
     }
 }
@@ -202,9 +202,13 @@ mod tests {
         }
         assert!(clock.now() > first, "time passes");
         let dated = WallTime(EARLIEST.0 + 1_000_000_000);
-        assert_eq!(clock.judging(dated), dated);
+        assert_eq!(clock.validation_time(dated), dated);
         let right = TrustClock::with_source(|| WallTime(1_000));
-        assert_eq!(right.judging(dated), WallTime(1_000), "a known clock is not put forward by anybody");
+        assert_eq!(
+            right.validation_time(dated),
+            WallTime(1_000),
+            "a known clock is not put forward by anybody"
+        );
     }
 
     #[test]
@@ -215,8 +219,8 @@ mod tests {
             let ticks = std::sync::atomic::AtomicU64::new(9_000);
             move || WallTime(ticks.fetch_add(100, std::sync::atomic::Ordering::Relaxed))
         });
-        let first = ClockNote::open(&path, &first).unwrap();
-        let second = ClockNote::open(&path, &TrustClock::with_source(|| WallTime(10))).unwrap();
+        let first = ClockFile::open(&path, &first).unwrap();
+        let second = ClockFile::open(&path, &TrustClock::with_source(|| WallTime(10))).unwrap();
         assert!(first.began() < second.began(), "{:?} {:?}", first.began(), second.began());
     }
 
@@ -225,14 +229,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("time");
         let first = TrustClock::with_source(|| WallTime(9_000));
-        ClockNote::open(&path, &first).unwrap();
+        ClockFile::open(&path, &first).unwrap();
         let second = TrustClock::with_source(|| WallTime(10));
-        ClockNote::open(&path, &second).unwrap();
+        ClockFile::open(&path, &second).unwrap();
         assert_eq!(second.now(), WallTime(9_001));
         assert!(second.is_behind());
         files::write_private(&path, b"nonsense").unwrap();
         let third = TrustClock::with_source(|| WallTime(20));
-        ClockNote::open(&path, &third).unwrap();
+        ClockFile::open(&path, &third).unwrap();
         assert_eq!(third.now(), WallTime(20), "what is no time is told and noted anew");
     }
 }

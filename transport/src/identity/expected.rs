@@ -6,7 +6,7 @@ use codeco_protocol::ids::{ClusterName, Identity, Role};
 
 /// The set of members that are acceptable as the peer of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum Expected {
+pub enum ExpectedPeer {
     /// Any member of our trust domain.
     #[default]
     Any,
@@ -17,10 +17,10 @@ pub enum Expected {
     /// Exactly this member.
     Id(Identity),
     /// Any of these; an empty list admits no member.
-    OneOf(Vec<Expected>),
+    OneOf(Vec<ExpectedPeer>),
 }
 
-impl Expected {
+impl ExpectedPeer {
     /// Returns `true` if `identity` is acceptable.
     #[must_use]
     pub fn admits(&self, identity: &Identity) -> bool {
@@ -34,7 +34,7 @@ impl Expected {
     }
 }
 
-impl fmt::Display for Expected {
+impl fmt::Display for ExpectedPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Any => f.write_str("any member"),
@@ -59,16 +59,17 @@ mod tests {
         let cluster = |name| ClusterName::new(name).unwrap();
         let hub = Identity { role: Role::Hub, id: MemberId(1) };
         let node = Identity { role: Role::Node(cluster("a")), id: MemberId(1) };
-        assert!(Expected::Any.admits(&hub) && Expected::Any.admits(&node));
-        assert!(Expected::Hub.admits(&hub) && !Expected::Hub.admits(&node));
-        assert!(Expected::NodeOf(cluster("a")).admits(&node));
+        assert!(ExpectedPeer::Any.admits(&hub) && ExpectedPeer::Any.admits(&node));
+        assert!(ExpectedPeer::Hub.admits(&hub) && !ExpectedPeer::Hub.admits(&node));
+        assert!(ExpectedPeer::NodeOf(cluster("a")).admits(&node));
         assert!(
-            !Expected::NodeOf(cluster("b")).admits(&node) && !Expected::NodeOf(cluster("a")).admits(&hub)
+            !ExpectedPeer::NodeOf(cluster("b")).admits(&node)
+                && !ExpectedPeer::NodeOf(cluster("a")).admits(&hub)
         );
-        assert!(!Expected::Id(node.clone()).admits(&hub), "same uuid, other role");
-        let both = Expected::OneOf(vec![Expected::Hub, Expected::NodeOf(cluster("a"))]);
+        assert!(!ExpectedPeer::Id(node.clone()).admits(&hub), "same uuid, other role");
+        let both = ExpectedPeer::OneOf(vec![ExpectedPeer::Hub, ExpectedPeer::NodeOf(cluster("a"))]);
         assert!(both.admits(&hub) && both.admits(&node));
-        assert!(!Expected::OneOf(vec![]).admits(&hub));
+        assert!(!ExpectedPeer::OneOf(vec![]).admits(&hub));
         assert_eq!(both.to_string(), "one of [a hub, a node of cluster a]");
     }
 }

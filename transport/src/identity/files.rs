@@ -44,8 +44,8 @@ impl FileError {
     }
 }
 
-/// Writes `content` so that after a crash the file is either the old one or the new one, and readable only by its
-/// owner. Durable when this returns.
+/// Writes `content` so that after a crash the file is either the old one or the new one, and readable only by
+/// its owner. Durable when this returns.
 ///
 /// # Errors
 /// [`FileError::Io`]; the old file is still there, unless only the folder could not be synced.

@@ -1,9 +1,10 @@
 //! Member identity: certificates, join tokens, renewal, revocation.
 //!
 //! Every member holds an Ed25519 key of its own and a certificate that binds it to one SPIFFE id,
-//! `spiffe://<trust-domain>/cluster/<c>/node/<uuid>` or `spiffe://<trust-domain>/hub/<uuid>`. Role and cluster are
-//! read from that certificate and from nowhere else. A new member proves that it was invited with a [`JoinToken`]: it
-//! makes its key locally, sends a signing request and gets a certificate whose names the issuer chose.
+//! `spiffe://<trust-domain>/cluster/<c>/node/<uuid>` or `spiffe://<trust-domain>/hub/<uuid>`. Role and
+//! cluster are read from that certificate and from nowhere else. A new member proves that it was invited with
+//! a [`JoinToken`]: it makes its key locally, sends a signing request and gets a certificate whose names the
+//! issuer chose.
 //!
 //! | file | concept |
 //! |---|---|
@@ -44,9 +45,9 @@ pub use ca::{
     CERTIFICATE_LIFE, Ca, CaError, IssueError, IssuedCertificate, KeyHash, Validity, certificate_pem,
 };
 pub use chain::{ChainSummary, IssuedBy};
-pub use clock::{ClockNote, TrustClock};
+pub use clock::{ClockFile, TrustClock};
 pub use credentials::{Credentials, CredentialsError};
-pub use expected::Expected;
+pub use expected::ExpectedPeer;
 pub use files::{FileError, read_private, write_private};
 pub use issuer::{ClusterIssuer, IssuerError};
 pub use join_token::{JoinToken, JoinTokenError, TokenId, TokenSecret};
@@ -55,7 +56,7 @@ pub use local::{LocalIssuer, LocalIssuerError};
 pub use registrar::{
     JoinGrant, JoinHandler, JoinRefusal, JoinRefusalCode, JoinReply, JoinRequest, Registrar,
 };
-pub use renewal::{Asker, RenewGrant, RenewHandler, RenewReply, RenewRequest};
+pub use renewal::{RenewGrant, RenewHandler, RenewReply, RenewRequest, RenewRequester};
 pub use serial::serial_of;
 pub use spiffe::{SpiffeError, SpiffeId, TrustDomain};
 pub use tls::{
@@ -66,5 +67,5 @@ pub use token_book::{
     Invitation, MEMBERS_PER_TOKEN_MAX, RedeemError, TokenBook, TokenBookError, TokenBookLimits,
 };
 pub use trust::{
-    REVOCATIONS_MAX, Revocation, Revoked, SignedTrust, Trust, TrustError, TrustList, TrustStoreError,
+    REVOCATIONS_MAX, Revocation, RevocationTarget, SignedTrust, Trust, TrustError, TrustList, TrustStoreError,
 };

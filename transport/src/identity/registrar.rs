@@ -118,7 +118,7 @@ pub trait JoinHandler: Send + Sync + fmt::Debug + 'static {
     async fn join(&self, peer: SocketAddr, request: JoinRequest) -> Result<JoinGrant, JoinRefusal>;
 
     /// Returns `true` if `member`, just admitted with `token`, founds its cluster's electorate.
-    fn founds(&self, token: TokenId, member: MemberId) -> bool;
+    fn is_founder(&self, token: TokenId, member: MemberId) -> bool;
 }
 
 /// Admits members, using a local authority and a token book. Cheap to clone.
@@ -207,8 +207,8 @@ impl JoinHandler for Registrar {
         })
     }
 
-    fn founds(&self, token: TokenId, member: MemberId) -> bool {
-        self.with_book(|book| book.founds(token, member))
+    fn is_founder(&self, token: TokenId, member: MemberId) -> bool {
+        self.with_book(|book| book.is_founder(token, member))
     }
 }
 

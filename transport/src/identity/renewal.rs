@@ -72,14 +72,14 @@ impl WireMessage for RenewReply {
 
 /// The authenticated member that requests a renewal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asker {
+pub struct RenewRequester {
     /// The member's chain, verified and not revoked.
     pub chain: ChainSummary,
     /// True if its certificate has expired.
     pub expired: bool,
 }
 
-impl Asker {
+impl RenewRequester {
     /// Role, cluster and uuid.
     #[must_use]
     pub fn identity(&self) -> &Identity {
@@ -92,7 +92,7 @@ impl Asker {
 pub trait RenewHandler: Send + Sync + fmt::Debug + 'static {
     /// Answers `request`. An error is a human-readable reason. The future may be dropped at the transport's
     /// deadline.
-    async fn renew(&self, asker: Asker, request: RenewRequest) -> Result<RenewGrant, String>;
+    async fn renew(&self, asker: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String>;
 }
 
 #[cfg(test)]

@@ -153,7 +153,7 @@ impl IssuerId {
     }
 
     /// Returns `true` if this issuer may certify `id`: a node of its own cluster, never a hub.
-    pub(super) fn may_name(&self, id: &SpiffeId) -> bool {
+    pub(super) fn may_certify(&self, id: &SpiffeId) -> bool {
         self.trust_domain == id.trust_domain
             && matches!(&id.identity.role, Role::Node(cluster) if *cluster == self.cluster)
     }
@@ -175,7 +175,8 @@ pub struct SpiffeId {
 }
 
 impl SpiffeId {
-    /// Reads the id from a certificate, which must have exactly one URI name. The signature is not checked here.
+    /// Reads the id from a certificate, which must have exactly one URI name. The signature is not checked
+    /// here.
     ///
     /// # Errors
     /// [`SpiffeError`] describing the certificate's actual contents.

@@ -25,7 +25,7 @@ use super::ca::KeyHash;
 use super::chain::{ChainSummary, check_issuers};
 use super::clock::{TrustClock, unix};
 use super::credentials::Credentials;
-use super::expected::Expected;
+use super::expected::ExpectedPeer;
 use super::spiffe::{SpiffeId, TrustDomain};
 use super::trust::Trust;
 
@@ -111,7 +111,7 @@ pub fn member_server_config(
     slot: Arc<CredentialsSlot>,
     trust: Trust,
     clock: TrustClock,
-    admits: Expected,
+    admits: ExpectedPeer,
 ) -> Result<ServerConfig, TlsError> {
     let verifier = MemberVerifier { trust, clock, expected: admits };
     let mut config = ServerConfig::builder_with_provider(provider())
@@ -133,7 +133,7 @@ pub fn member_client_config(
     slot: Arc<CredentialsSlot>,
     trust: Trust,
     clock: TrustClock,
-    expected: Expected,
+    expected: ExpectedPeer,
     alpn: &[u8],
 ) -> Result<ClientConfig, TlsError> {
     let verifier = MemberVerifier { trust, clock, expected };
@@ -154,7 +154,7 @@ pub fn member_client_config(
 pub fn join_client_config(
     pin: KeyHash,
     clock: TrustClock,
-    expected: Expected,
+    expected: ExpectedPeer,
 ) -> Result<ClientConfig, TlsError> {
     pinned_client_config(vec![pin], clock, expected)
 }
@@ -166,7 +166,7 @@ pub fn join_client_config(
 pub fn pinned_client_config(
     pins: Vec<KeyHash>,
     clock: TrustClock,
-    expected: Expected,
+    expected: ExpectedPeer,
 ) -> Result<ClientConfig, TlsError> {
     let verifier = PinnedVerifier { pins, clock, expected };
     let mut config = client_builder()?
@@ -193,17 +193,17 @@ fn finish_client(config: &mut ClientConfig, alpn: &[u8]) {
 /// Error for a peer with a genuine certificate but an unacceptable identity.
 #[derive(thiserror::Error)]
 #[error("{0}")]
-struct NotWanted(String);
+struct UnexpectedPeer(String);
 
-impl fmt::Debug for NotWanted {
+impl fmt::Debug for UnexpectedPeer {
     /// rustls prints custom errors with `Debug`, so keep it readable.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-fn not_wanted(detail: String) -> Error {
-    CertificateError::Other(OtherError(Arc::new(NotWanted(detail)))).into()
+fn unexpected_peer(detail: String) -> Error {
+    CertificateError::Other(OtherError(Arc::new(UnexpectedPeer(detail)))).into()
 }
 
 /// Maps signature and chain errors to `UnknownIssuer`. A bad signature comes from another authority with the
@@ -221,15 +221,15 @@ fn foreign_if_forged(error: Error) -> Error {
 fn check_name(
     certificate: &CertificateDer<'_>,
     trust_domain: &TrustDomain,
-    expected: &Expected,
+    expected: &ExpectedPeer,
 ) -> Result<(), Error> {
     let identity = SpiffeId::of_certificate(certificate)
         .and_then(|id| id.within(trust_domain))
-        .map_err(|e| not_wanted(e.to_string()))?;
+        .map_err(|e| unexpected_peer(e.to_string()))?;
     if expected.admits(&identity) {
         Ok(())
     } else {
-        Err(not_wanted(format!("the peer is {identity}, but {expected} was expected")))
+        Err(unexpected_peer(format!("the peer is {identity}, but {expected} was expected")))
     }
 }
 
@@ -267,7 +267,7 @@ fn tls13_signature(
 struct MemberVerifier {
     trust: Trust,
     clock: TrustClock,
-    expected: Expected,
+    expected: ExpectedPeer,
 }
 
 impl MemberVerifier {
@@ -280,7 +280,7 @@ impl MemberVerifier {
     ) -> Result<(), Error> {
         check_name(end_entity, self.trust.domain(), &self.expected)?;
         check_issuers(end_entity, intermediates, &self.trust.roots())
-            .map_err(|e| not_wanted(e.to_string()))?;
+            .map_err(|e| unexpected_peer(e.to_string()))?;
         match self.trust.revoked(chain) {
             Some(_) => Err(CertificateError::Revoked.into()),
             None => Ok(()),
@@ -295,11 +295,11 @@ fn summary(
     intermediates: &[CertificateDer<'_>],
 ) -> Result<ChainSummary, Error> {
     let chain: Vec<CertificateDer<'_>> = std::iter::once(end_entity).chain(intermediates).cloned().collect();
-    ChainSummary::of(&chain).map_err(|e| not_wanted(e.to_string()))
+    ChainSummary::of(&chain).map_err(|e| unexpected_peer(e.to_string()))
 }
 
 /// Returns the latest `not_before` in the chain, for validation while the local clock is unknown.
-fn begins(end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> WallTime {
+fn chain_not_before(end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> WallTime {
     summary(end_entity, intermediates).map_or(WallTime(0), |chain| chain.validity.not_before)
 }
 
@@ -312,7 +312,7 @@ impl ServerCertVerifier for MemberVerifier {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let now = self.clock.judging(begins(end_entity, intermediates));
+        let now = self.clock.validation_time(chain_not_before(end_entity, intermediates));
         verify_chain(end_entity, &self.trust.store(), intermediates, now)?;
         self.check(end_entity, intermediates, &summary(end_entity, intermediates)?)?;
         Ok(ServerCertVerified::assertion())
@@ -357,7 +357,7 @@ impl ClientCertVerifier for MemberVerifier {
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         // Accept expired certificates here; after the handshake, the caller allows them only for renewal.
-        let mut now = self.clock.judging(begins(end_entity, intermediates));
+        let mut now = self.clock.validation_time(chain_not_before(end_entity, intermediates));
         if let Ok(chain) = summary(end_entity, intermediates) {
             now = now.min(chain.validity.not_after.max(chain.validity.not_before));
         }
@@ -398,7 +398,7 @@ impl ClientCertVerifier for MemberVerifier {
 struct PinnedVerifier {
     pins: Vec<KeyHash>,
     clock: TrustClock,
-    expected: Expected,
+    expected: ExpectedPeer,
 }
 
 impl ServerCertVerifier for PinnedVerifier {
@@ -414,14 +414,14 @@ impl ServerCertVerifier for PinnedVerifier {
             KeyHash::of_certificate(shown).is_ok_and(|k| self.pins.contains(&k))
         };
         let ca = intermediates.iter().find(is_pinned).ok_or(CertificateError::UnknownIssuer)?;
-        let trust_domain = TrustDomain::of_authority(ca).map_err(|e| not_wanted(e.to_string()))?;
+        let trust_domain = TrustDomain::of_authority(ca).map_err(|e| unexpected_peer(e.to_string()))?;
         let mut roots = RootCertStore::empty();
         roots.add(ca.clone().into_owned())?;
-        let now = self.clock.judging(begins(end_entity, intermediates));
+        let now = self.clock.validation_time(chain_not_before(end_entity, intermediates));
         verify_chain(end_entity, &roots, intermediates, now)?;
         check_name(end_entity, &trust_domain, &self.expected)?;
         check_issuers(end_entity, intermediates, std::slice::from_ref(ca))
-            .map_err(|e| not_wanted(e.to_string()))?;
+            .map_err(|e| unexpected_peer(e.to_string()))?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -477,9 +477,9 @@ mod tests {
         let ours = Credentials::new(&issuer_key, &ours.der, ca.certificate()).unwrap();
         let clock = TrustClock::with_source(|| NOW);
         let trust = Trust::of(&ours).unwrap();
-        let member = MemberVerifier { trust, clock: clock.clone(), expected: Expected::Any };
+        let member = MemberVerifier { trust, clock: clock.clone(), expected: ExpectedPeer::Any };
         let pinned =
-            PinnedVerifier { pins: vec![ca.key_hash()], clock: clock.clone(), expected: Expected::Any };
+            PinnedVerifier { pins: vec![ca.key_hash()], clock: clock.clone(), expected: ExpectedPeer::Any };
         let chain = [issuer.clone(), ca.certificate().clone()];
         let now = unix(clock.now());
         let host = ServerName::try_from("localhost").unwrap();

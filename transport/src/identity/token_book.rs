@@ -34,7 +34,7 @@ pub const MEMBERS_PER_TOKEN_MAX: u32 = 5_000;
 
 /// Time for which a bearer can retry with the same key. It is long enough for a supervisor to restart a
 /// process that gave up.
-const AGAIN_FOR: Duration = Duration::from_secs(15 * 60);
+const RETRY_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// Size limits of a [`TokenBook`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -192,7 +192,7 @@ impl Default for Invitation {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Page {
+struct BookFile {
     format: u32,
     tokens: BTreeMap<String, Entry>,
 }
@@ -317,7 +317,7 @@ impl TokenBook {
 
     /// Returns `true` if `member`, recently admitted with this token, founds its cluster's electorate.
     #[must_use]
-    pub fn founds(&self, id: TokenId, member: MemberId) -> bool {
+    pub fn is_founder(&self, id: TokenId, member: MemberId) -> bool {
         let bearers = self.entries.get(&id).map(|entry| entry.bearers.as_slice()).unwrap_or_default();
         bearers.iter().any(|bearer| bearer.member == member && bearer.founds)
     }
@@ -362,7 +362,7 @@ impl TokenBook {
     fn prune(&mut self, now: WallTime) {
         let remember = millis(self.limits.remember_for);
         for entry in self.entries.values_mut() {
-            entry.bearers.retain(|bearer| now.0 < bearer.at.0.saturating_add(millis(AGAIN_FOR)));
+            entry.bearers.retain(|bearer| now.0 < bearer.at.0.saturating_add(millis(RETRY_WINDOW)));
         }
         self.entries
             .retain(|_, entry| entry.is_live(now) || entry.closed_at().0.saturating_add(remember) > now.0);
@@ -381,11 +381,8 @@ impl TokenBook {
 
     fn save(&self) -> Result<(), FileError> {
         let tokens = self.entries.iter().map(|(id, entry)| (id.to_string(), entry.clone())).collect();
-        let content = serde_json::to_vec(&Page { format: FORMAT, tokens }).map_err(|e| FileError::Io {
-            action: "encode",
-            path: self.path.clone(),
-            source: e.into(),
-        })?;
+        let content = serde_json::to_vec(&BookFile { format: FORMAT, tokens })
+            .map_err(|e| FileError::Io { action: "encode", path: self.path.clone(), source: e.into() })?;
         files::write_private(&self.path, &content)
     }
 }
@@ -396,7 +393,7 @@ impl Entry {
     }
 
     /// Migrates the entry to the current file format.
-    fn renewed(mut self) -> Self {
+    fn migrated(mut self) -> Self {
         if let (Some(FormerBearer { key_sha256, member }), Some(at)) = (self.bearer.take(), self.used) {
             self.bearers.push(Bearer { key_sha256, member, at, founds: self.founds });
         }
@@ -416,13 +413,13 @@ fn millis(span: Duration) -> u64 {
 }
 
 fn parse(content: &[u8]) -> Result<BTreeMap<TokenId, Entry>, String> {
-    let page: Page = serde_json::from_slice(content).map_err(|e| e.to_string())?;
+    let page: BookFile = serde_json::from_slice(content).map_err(|e| e.to_string())?;
     if !(1..=FORMAT).contains(&page.format) {
         return Err(format!("it is of format {}", page.format));
     }
     page.tokens
         .into_iter()
-        .map(|(id, entry)| Ok((id.parse().map_err(|_| format!("{id:?} is no token id"))?, entry.renewed())))
+        .map(|(id, entry)| Ok((id.parse().map_err(|_| format!("{id:?} is no token id"))?, entry.migrated())))
         .collect()
 }
 
@@ -442,17 +439,17 @@ mod tests {
         Role::Node(ClusterName::new("north").unwrap())
     }
 
-    struct Desk {
+    struct Fixture {
         _folder: tempfile::TempDir,
         path: PathBuf,
         book: TokenBook,
     }
 
-    fn desk(limits: TokenBookLimits) -> Desk {
+    fn fixture(limits: TokenBookLimits) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("tokens.json");
         let book = TokenBook::open(&path, limits).unwrap();
-        Desk { _folder: folder, path, book }
+        Fixture { _folder: folder, path, book }
     }
 
     const KEY: KeyHash = KeyHash([7; 32]);
@@ -468,7 +465,7 @@ mod tests {
 
     #[test]
     fn token_makes_one_member_also_after_a_restart() {
-        let mut desk = desk(TokenBookLimits::default());
+        let mut desk = fixture(TokenBookLimits::default());
         let token = create(&mut desk.book);
         // The issuer restarts twice: between creation and use, and right after the use.
         let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
@@ -479,41 +476,41 @@ mod tests {
         assert_eq!(other, Err(RedeemError::Used { id: token.id }));
         // The first answer was lost.
         assert_eq!(book.redeem(token.id, &token.secret, KEY, NOW), Ok(first), "the same member");
-        let late = book.redeem(token.id, &token.secret, KEY, later(AGAIN_FOR));
+        let late = book.redeem(token.id, &token.secret, KEY, later(RETRY_WINDOW));
         assert_eq!(late, Err(RedeemError::Used { id: token.id }));
         let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
         book.forget_bearers(NOW).unwrap();
         let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
         let after = book.redeem(token.id, &token.secret, KEY, NOW);
         assert_eq!(after, Err(RedeemError::Used { id: token.id }), "something was revoked");
-        let short = (NOW, AGAIN_FOR / 2);
+        let short = (NOW, RETRY_WINDOW / 2);
         let short = book.create(north(), Invitation::default(), KeyHash([1; 32]), short).unwrap();
         redeem(&mut book, &short, NOW).unwrap();
         assert_eq!(
-            redeem(&mut book, &short, later(AGAIN_FOR / 2)),
+            redeem(&mut book, &short, later(RETRY_WINDOW / 2)),
             Err(RedeemError::Expired { id: short.id })
         );
     }
 
     #[test]
     fn token_for_a_cluster_makes_as_many_members_as_it_says_the_first_of_them_the_founder() {
-        let mut desk = desk(TokenBookLimits::default());
+        let mut desk = fixture(TokenBookLimits::default());
         let invitation = Invitation { members: 3, founds: true };
         let token = desk.book.create(north(), invitation, KeyHash([1; 32]), (NOW, HOUR)).unwrap();
         let join = |book: &mut TokenBook, key: u8, now| {
             let member = book.redeem(token.id, &token.secret, KeyHash([key; 32]), now)?.id;
-            Ok::<_, RedeemError>((member, book.founds(token.id, member)))
+            Ok::<_, RedeemError>((member, book.is_founder(token.id, member)))
         };
         let first = join(&mut desk.book, 1, NOW).unwrap();
         let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
         let second = join(&mut book, 2, NOW).unwrap();
         assert!(first.1 && !second.1 && first.0 != second.0);
         assert_eq!(join(&mut book, 1, NOW), Ok(first), "its answer was lost: it is no further member");
-        let third = join(&mut book, 3, later(AGAIN_FOR)).unwrap();
+        let third = join(&mut book, 3, later(RETRY_WINDOW)).unwrap();
         assert!(!third.1);
         let used = Err(RedeemError::Used { id: token.id });
-        assert_eq!(join(&mut book, 4, later(AGAIN_FOR)), used, "it was for three");
-        assert_eq!(join(&mut book, 1, later(AGAIN_FOR)), used, "too late");
+        assert_eq!(join(&mut book, 4, later(RETRY_WINDOW)), used, "it was for three");
+        assert_eq!(join(&mut book, 1, later(RETRY_WINDOW)), used, "too late");
 
         let invitation = Invitation { members: 9, founds: false };
         let token = book.create(north(), invitation, KeyHash([1; 32]), (NOW, HOUR)).unwrap();
@@ -527,7 +524,7 @@ mod tests {
 
     #[test]
     fn book_of_the_second_form_is_read_with_who_has_used_its_tokens() {
-        let mut desk = desk(TokenBookLimits::default());
+        let mut desk = fixture(TokenBookLimits::default());
         let token = create(&mut desk.book);
         let hash = serde_json::to_string(&token.secret.hash()).unwrap();
         let (scope, key) = (serde_json::to_string(&north()).unwrap(), serde_json::to_string(&KEY.0).unwrap());
@@ -541,14 +538,14 @@ mod tests {
         let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
         let again = book.redeem(id, &token.secret, KEY, NOW).unwrap();
         assert_eq!(again.id, MemberId(5));
-        assert!(book.founds(id, again.id));
+        assert!(book.is_founder(id, again.id));
         let other = book.redeem(id, &token.secret, KeyHash([8; 32]), NOW);
         assert_eq!(other, Err(RedeemError::Used { id }));
     }
 
     #[test]
     fn token_refused_says_which_of_four_reasons_it_is() {
-        let mut desk = desk(TokenBookLimits::default());
+        let mut desk = fixture(TokenBookLimits::default());
         let token = create(&mut desk.book);
         let id = token.id;
         let unknown = TokenId(id.0 ^ 1);
@@ -563,7 +560,7 @@ mod tests {
 
     #[test]
     fn token_whose_use_cannot_be_written_down_is_refused_and_stays_refused() {
-        let mut desk = desk(TokenBookLimits::default());
+        let mut desk = fixture(TokenBookLimits::default());
         let token = create(&mut desk.book);
         let elsewhere = desk.path.with_file_name("gone").join("tokens.json");
         desk.book.path = elsewhere;
@@ -577,7 +574,7 @@ mod tests {
     #[test]
     fn book_with_many_tokens_is_bounded_and_forgets_the_oldest_closed_ones_first() {
         let limits = TokenBookLimits { live_max: 3, closed_max: 2, remember_for: 10 * HOUR };
-        let mut desk = desk(limits);
+        let mut desk = fixture(limits);
         let book = &mut desk.book;
         let tokens: Vec<JoinToken> = (0..3).map(|_| create(book)).collect();
         assert!(matches!(
@@ -603,7 +600,7 @@ mod tests {
 
     #[test]
     fn token_revoked_is_closed_and_a_second_time_there_is_nothing_to_close() {
-        let mut desk = desk(TokenBookLimits::default());
+        let mut desk = fixture(TokenBookLimits::default());
         let token = create(&mut desk.book);
         assert!(desk.book.revoke(token.id, NOW).unwrap());
         assert!(!desk.book.revoke(token.id, NOW).unwrap());
@@ -613,7 +610,7 @@ mod tests {
 
     #[test]
     fn book_file_holds_no_secret_and_garbage_in_it_is_refused_by_name() {
-        let mut desk = desk(TokenBookLimits::default());
+        let mut desk = fixture(TokenBookLimits::default());
         let token = create(&mut desk.book);
         let content = std::fs::read(&desk.path).unwrap();
         let secret = serde_json::to_vec(&token.secret.0).unwrap();

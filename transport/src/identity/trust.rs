@@ -40,14 +40,14 @@ const CONTEXT: &[u8] = b"codeco trust list 1";
 
 /// The subject of a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
-pub enum Revoked {
+pub enum RevocationTarget {
     /// Every certificate of a member, and every certificate it has signed as an issuer.
     Member(MemberId),
     /// One certificate, and every certificate signed with it.
     Certificate(Serial),
 }
 
-impl fmt::Display for Revoked {
+impl fmt::Display for RevocationTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Member(id) => write!(f, "member {id}"),
@@ -60,7 +60,7 @@ impl fmt::Display for Revoked {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Revocation {
     /// The revoked member or certificate.
-    pub what: Revoked,
+    pub target: RevocationTarget,
     /// Time of the revocation.
     pub at: WallTime,
 }
@@ -161,16 +161,16 @@ pub enum TrustError {
     },
 }
 
-struct Held {
+struct TrustState {
     list: TrustList,
     signed: Option<SignedTrust>,
     roots: Vec<CertificateDer<'static>>,
     store: Arc<RootCertStore>,
     clients: Arc<dyn ClientCertVerifier>,
-    revoked: BTreeSet<Revoked>,
+    revoked: BTreeSet<RevocationTarget>,
 }
 
-impl Held {
+impl TrustState {
     fn of(list: TrustList, signed: Option<SignedTrust>) -> Result<Self, String> {
         let roots: Vec<CertificateDer<'static>> =
             list.roots.iter().map(|der| CertificateDer::from(der.clone())).collect();
@@ -182,7 +182,7 @@ impl Held {
         let clients = WebPkiClientVerifier::builder_with_provider(store.clone(), provider())
             .build()
             .map_err(|e| e.to_string())?;
-        let revoked = list.revoked.iter().map(|revocation| revocation.what).collect();
+        let revoked = list.revoked.iter().map(|revocation| revocation.target).collect();
         Ok(Self { list, signed, roots, store, clients, revoked })
     }
 }
@@ -192,7 +192,7 @@ impl Held {
 #[derive(Clone)]
 pub struct Trust {
     domain: TrustDomain,
-    held: Arc<RwLock<Arc<Held>>>,
+    state: Arc<RwLock<Arc<TrustState>>>,
 }
 
 impl Trust {
@@ -220,12 +220,12 @@ impl Trust {
             active,
             revoked: Vec::new(),
         };
-        let held = Held::of(list, None).map_err(|detail| TlsError { detail })?;
-        Ok(Self { domain: domain.clone(), held: Arc::new(RwLock::new(Arc::new(held))) })
+        let held = TrustState::of(list, None).map_err(|detail| TlsError { detail })?;
+        Ok(Self { domain: domain.clone(), state: Arc::new(RwLock::new(Arc::new(held))) })
     }
 
-    fn held(&self) -> Arc<Held> {
-        Arc::clone(&self.held.read().unwrap_or_else(PoisonError::into_inner))
+    fn state(&self) -> Arc<TrustState> {
+        Arc::clone(&self.state.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Adopts a list if it is newer than the current one. Returns `true` if it was adopted.
@@ -239,7 +239,7 @@ impl Trust {
             let found = list.trust_domain.chars().take(80).collect();
             return Err(TrustError::OtherTrustDomain { found, expected: self.domain.clone() });
         }
-        let mut place = self.held.write().unwrap_or_else(PoisonError::into_inner);
+        let mut place = self.state.write().unwrap_or_else(PoisonError::into_inner);
         if !place.roots.iter().any(|root| signed.is_signed_by(root)) {
             return Err(TrustError::NotSigned { version: list.version });
         }
@@ -260,7 +260,8 @@ impl Trust {
         if !keys.contains(&list.active) {
             return Err(malformed("the authority that issues is not one of those trusted"));
         }
-        let held = Held::of(list, Some(signed.clone())).map_err(|detail| TrustError::Malformed { detail })?;
+        let held =
+            TrustState::of(list, Some(signed.clone())).map_err(|detail| TrustError::Malformed { detail })?;
         *place = Arc::new(held);
         Ok(true)
     }
@@ -295,25 +296,25 @@ impl Trust {
     /// Returns the current list. Its version is 0 if the authority has never published one.
     #[must_use]
     pub fn list(&self) -> TrustList {
-        self.held().list.clone()
+        self.state().list.clone()
     }
 
     /// Returns the signed list, for forwarding.
     #[must_use]
     pub fn signed(&self) -> Option<SignedTrust> {
-        self.held().signed.clone()
+        self.state().signed.clone()
     }
 
     /// Version of the list.
     #[must_use]
     pub fn version(&self) -> u64 {
-        self.held().list.version
+        self.state().list.version
     }
 
     /// Returns the key hash of the issuing authority.
     #[must_use]
     pub fn active(&self) -> KeyHash {
-        self.held().list.active
+        self.state().list.active
     }
 
     /// The trust domain.
@@ -324,11 +325,15 @@ impl Trust {
 
     /// Returns the revocation that affects `chain`, if any.
     #[must_use]
-    pub fn revoked(&self, chain: &ChainSummary) -> Option<Revoked> {
-        let held = self.held();
-        let mut parts = vec![Revoked::Member(chain.id.identity.id), Revoked::Certificate(chain.serial)];
+    pub fn revoked(&self, chain: &ChainSummary) -> Option<RevocationTarget> {
+        let held = self.state();
+        let mut parts =
+            vec![RevocationTarget::Member(chain.id.identity.id), RevocationTarget::Certificate(chain.serial)];
         if let Some(issuer) = &chain.issuer {
-            parts.extend([Revoked::Member(issuer.holder), Revoked::Certificate(issuer.serial)]);
+            parts.extend([
+                RevocationTarget::Member(issuer.holder),
+                RevocationTarget::Certificate(issuer.serial),
+            ]);
         }
         parts.into_iter().find(|part| held.revoked.contains(part))
     }
@@ -336,19 +341,19 @@ impl Trust {
     /// Returns `true` if the member itself, not just one of its certificates, was revoked.
     #[must_use]
     pub fn is_member_revoked(&self, member: MemberId) -> bool {
-        self.held().revoked.contains(&Revoked::Member(member))
+        self.state().revoked.contains(&RevocationTarget::Member(member))
     }
 
     pub(super) fn roots(&self) -> Vec<CertificateDer<'static>> {
-        self.held().roots.clone()
+        self.state().roots.clone()
     }
 
     pub(super) fn store(&self) -> Arc<RootCertStore> {
-        self.held().store.clone()
+        self.state().store.clone()
     }
 
     pub(super) fn clients(&self) -> Arc<dyn ClientCertVerifier> {
-        self.held().clients.clone()
+        self.state().clients.clone()
     }
 
     /// Verifies `chain` and returns its member's public key, for checking signatures outside a connection.
@@ -404,13 +409,13 @@ mod tests {
         Ca::create(&TrustDomain::new("fleet.example").unwrap(), NOW).unwrap()
     }
 
-    fn list(version: u64, roots: &[&Ca], revoked: &[Revoked]) -> TrustList {
+    fn list(version: u64, roots: &[&Ca], revoked: &[RevocationTarget]) -> TrustList {
         TrustList {
             trust_domain: "fleet.example".to_owned(),
             version,
             roots: roots.iter().map(|ca| ca.certificate().to_vec()).collect(),
             active: roots.last().unwrap().key_hash(),
-            revoked: revoked.iter().map(|what| Revocation { what: *what, at: NOW }).collect(),
+            revoked: revoked.iter().map(|what| Revocation { target: *what, at: NOW }).collect(),
         }
     }
 
@@ -459,7 +464,8 @@ mod tests {
             assert!(trust.adopt(&changed).is_err(), "byte {at} changed");
         }
         assert_eq!(trust.adopt(&good), Ok(true));
-        let older = SignedTrust::sign(&list(1, &[&ours], &[Revoked::Member(MemberId(1))]), &[&ours]).unwrap();
+        let older = SignedTrust::sign(&list(1, &[&ours], &[RevocationTarget::Member(MemberId(1))]), &[&ours])
+            .unwrap();
         assert_eq!(trust.adopt(&older), Ok(false));
         assert!(!trust.is_member_revoked(MemberId(1)));
         let senseless = TrustList { active: stranger.key_hash(), ..list(3, &[&ours], &[]) };
@@ -474,7 +480,7 @@ mod tests {
         let before = trust(&ours);
         let (one, other) = (chain(&ours, MemberId(1)), chain(&ours, MemberId(2)));
         let serial = crate::identity::serial_of(&other[0]).unwrap();
-        let what = [Revoked::Member(MemberId(1)), Revoked::Certificate(serial)];
+        let what = [RevocationTarget::Member(MemberId(1)), RevocationTarget::Certificate(serial)];
         before.adopt(&SignedTrust::sign(&list(1, &[&ours], &what), &[&ours]).unwrap()).unwrap();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("trust");
@@ -504,7 +510,8 @@ mod tests {
         let (summary, _) = trust.key_of(&chain).unwrap();
         assert_eq!(summary.issuer.unwrap().holder, holder);
         assert_eq!(summary.validity.not_after, WallTime(NOW.0 + 60_000));
-        let signed = SignedTrust::sign(&list(1, &[&ours], &[Revoked::Member(holder)]), &[&ours]).unwrap();
+        let signed =
+            SignedTrust::sign(&list(1, &[&ours], &[RevocationTarget::Member(holder)]), &[&ours]).unwrap();
         trust.adopt(&signed).unwrap();
         assert!(trust.key_of(&chain).unwrap_err().contains("was revoked"));
     }

@@ -55,7 +55,7 @@ impl Budget {
     }
 
     /// Charges the budget for an allowed packet.
-    pub(super) fn take(&mut self, len: usize) {
+    pub(super) fn charge(&mut self, len: usize) {
         self.packets.left = self.packets.left.saturating_sub(1);
         self.bytes.left = self.bytes.left.saturating_sub(len as u64);
     }
@@ -68,7 +68,7 @@ mod tests {
     fn passes(budget: &mut Budget, now: BootTime, len: usize) -> bool {
         let allowed = budget.allows(now, len);
         if allowed {
-            budget.take(len);
+            budget.charge(len);
         }
         allowed
     }

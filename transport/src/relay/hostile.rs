@@ -29,8 +29,8 @@ pub fn relayed(datagrams: &[(u8, &[u8])]) -> usize {
             connection: usize::from(member),
             address: address(member),
             source: None,
-            shows: [9; 8],
-            expects: [member; 8],
+            send_tag: [9; 8],
+            receive_tag: [member; 8],
             relays: member == 2,
         };
         table.admit(BootTime(0), MemberId(u128::from(member)), neighbour);

@@ -80,14 +80,14 @@ impl RelayStats {
 
 /// A dropped incoming packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Dropped {
+pub(super) struct DroppedPacket {
     pub(super) reason: RelayDrop,
     /// Number of packets dropped for this reason since the start.
     pub(super) so_far: u64,
 }
 
 /// An inner packet on its way to quinn.
-struct Inner {
+struct InnerPacket {
     from: SocketAddr,
     ecn: Option<EcnCodepoint>,
     bytes: Vec<u8>,
@@ -110,7 +110,7 @@ pub struct Relaying {
 
 struct Shared {
     table: Mutex<Table>,
-    inbox: Mutex<VecDeque<Inner>>,
+    inbox: Mutex<VecDeque<InnerPacket>>,
     counters: Counters,
     began: Instant,
     /// True if quinn's socket uses IPv6 addresses.
@@ -136,7 +136,7 @@ impl Relaying {
         self.shared.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn inbox(&self) -> MutexGuard<'_, VecDeque<Inner>> {
+    fn inbox(&self) -> MutexGuard<'_, VecDeque<InnerPacket>> {
         self.shared.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -145,7 +145,7 @@ impl Relaying {
     }
 
     /// Converts an address to the family that quinn's socket uses.
-    fn seen(&self, address: SocketAddr) -> SocketAddr {
+    fn to_socket_family(&self, address: SocketAddr) -> SocketAddr {
         match address.ip() {
             IpAddr::V4(ip) if self.shared.v6 => SocketAddr::from((ip.to_ipv6_mapped(), address.port())),
             _ => address,
@@ -160,8 +160,8 @@ impl Relaying {
             connection: connection.stable_id(),
             address: connection.remote_addr(),
             source: connection.local_ip(),
-            shows,
-            expects,
+            send_tag: shows,
+            receive_tag: expects,
             relays,
         };
         let (now, member) = (self.now(), connection.identity().id);
@@ -215,28 +215,28 @@ impl Relaying {
     }
 
     /// Routes an incoming relayed packet. Drops are counted.
-    pub(super) fn incoming(&self, from: SocketAddr, datagram: &[u8]) -> Result<Incoming, Dropped> {
+    pub(super) fn incoming(&self, from: SocketAddr, datagram: &[u8]) -> Result<Incoming, DroppedPacket> {
         let now = self.now();
         let decided = self.table().incoming(now, from, datagram);
-        decided.map_err(|reason| Dropped { reason, so_far: self.drop(reason) })
+        decided.map_err(|reason| DroppedPacket { reason, so_far: self.count_drop(reason) })
     }
 
     /// Routes a packet addressed to a virtual address. Drops are counted.
     pub(super) fn outgoing(&self, to: SocketAddr, len: usize) -> Option<Hop> {
         if len > INNER_MAX {
-            self.drop(RelayDrop::TooLong);
+            self.count_drop(RelayDrop::TooLong);
             return None;
         }
         let now = self.now();
         let decided = self.table().outgoing(now, to);
         if let Err(reason) = decided {
-            self.drop(reason);
+            self.count_drop(reason);
         }
         decided.ok()
     }
 
     /// Counts a dropped packet and returns the new total for `reason`.
-    pub(super) fn drop(&self, reason: RelayDrop) -> u64 {
+    pub(super) fn count_drop(&self, reason: RelayDrop) -> u64 {
         self.shared.counters.dropped[reason as usize].fetch_add(1, Ordering::Relaxed) + 1
     }
 
@@ -255,19 +255,19 @@ impl Relaying {
         let mut inbox = self.inbox();
         if inbox.len() >= INBOX_MAX {
             drop(inbox);
-            self.drop(RelayDrop::QueueFull);
+            self.count_drop(RelayDrop::QueueFull);
             return;
         }
-        inbox.push_back(Inner { from: self.seen(from), ecn, bytes: inner.to_vec() });
+        inbox.push_back(InnerPacket { from: self.to_socket_family(from), ecn, bytes: inner.to_vec() });
         self.shared.counters.delivered.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Moves queued inner packets into quinn's buffers, as many as fit. Returns their number.
-    pub(super) fn take(&self, bufs: &mut [IoSliceMut<'_>], meta: &mut [RecvMeta]) -> usize {
+    pub(super) fn drain_inbox(&self, bufs: &mut [IoSliceMut<'_>], meta: &mut [RecvMeta]) -> usize {
         let mut inbox = self.inbox();
         let mut count = 0;
         for (buffer, meta) in bufs.iter_mut().zip(meta.iter_mut()) {
-            let Some(Inner { from, ecn, bytes }) = inbox.pop_front() else { break };
+            let Some(InnerPacket { from, ecn, bytes }) = inbox.pop_front() else { break };
             let len = bytes.len().min(buffer.len());
             buffer[..len].copy_from_slice(&bytes[..len]);
             *meta = RecvMeta { addr: from, len, stride: len, ecn, dst_ip: None };

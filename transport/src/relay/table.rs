@@ -101,17 +101,17 @@ pub(super) struct Neighbour {
     /// Our local IP address that the member sends to.
     pub(super) source: Option<IpAddr>,
     /// The tag that we send.
-    pub(super) shows: Tag,
+    pub(super) send_tag: Tag,
     /// The tag that the member must send.
-    pub(super) expects: Tag,
+    pub(super) receive_tag: Tag,
     /// True if the member may act as our relay.
     pub(super) relays: bool,
 }
 
-struct Known {
-    is: Neighbour,
-    sends: Budget,
-    gets: Budget,
+struct NeighbourEntry {
+    neighbour: Neighbour,
+    send_budget: Budget,
+    receive_budget: Budget,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -160,12 +160,12 @@ pub(super) struct Table {
     own: MemberId,
     key: u128,
     serves: bool,
-    neighbours: BTreeMap<MemberId, Known>,
+    neighbours: BTreeMap<MemberId, NeighbourEntry>,
     /// Neighbours by canonical address.
     sources: BTreeMap<SocketAddr, MemberId>,
     peers: BTreeMap<SocketAddr, Peer>,
     /// Remaining budgets of disconnected members, so that reconnecting does not refill them.
-    left: BTreeMap<MemberId, (Budget, Budget)>,
+    retained_budgets: BTreeMap<MemberId, (Budget, Budget)>,
     next_sweep: BootTime,
 }
 
@@ -178,7 +178,7 @@ impl Table {
             neighbours: BTreeMap::new(),
             sources: BTreeMap::new(),
             peers: BTreeMap::new(),
-            left: BTreeMap::new(),
+            retained_budgets: BTreeMap::new(),
             next_sweep: BootTime(0),
         }
     }
@@ -192,24 +192,24 @@ impl Table {
     }
 
     /// Adds or updates a neighbour after it connects, moves or becomes a relay. Its budgets are preserved.
-    pub(super) fn admit(&mut self, now: BootTime, member: MemberId, is: Neighbour) {
-        if member == self.own || is_virtual(is.address) {
+    pub(super) fn admit(&mut self, now: BootTime, member: MemberId, neighbour: Neighbour) {
+        if member == self.own || is_virtual(neighbour.address) {
             return;
         }
-        let address = canonical(is.address);
+        let address = canonical(neighbour.address);
         if let Some(old) = self.neighbours.get(&member) {
-            let before = canonical(old.is.address);
+            let before = canonical(old.neighbour.address);
             if before != address && self.sources.get(&before) == Some(&member) {
                 self.sources.remove(&before);
             }
         }
         self.sources.insert(address, member);
         match self.neighbours.get_mut(&member) {
-            Some(known) => known.is = is,
+            Some(known) => known.neighbour = neighbour,
             None => {
-                let left = self.left.remove(&member);
+                let left = self.retained_budgets.remove(&member);
                 let (sends, gets) = left.unwrap_or_else(|| (Budget::new(now), Budget::new(now)));
-                let known = Known { is, sends, gets };
+                let known = NeighbourEntry { neighbour, send_budget: sends, receive_budget: gets };
                 self.neighbours.insert(member, known);
             }
         }
@@ -217,18 +217,18 @@ impl Table {
 
     /// Removes a neighbour whose connection has ended, unless it has a newer one.
     pub(super) fn withdraw(&mut self, member: MemberId, connection: usize) {
-        if self.neighbours.get(&member).is_none_or(|known| known.is.connection != connection) {
+        if self.neighbours.get(&member).is_none_or(|known| known.neighbour.connection != connection) {
             return;
         }
         if let Some(known) = self.neighbours.remove(&member) {
-            let address = canonical(known.is.address);
+            let address = canonical(known.neighbour.address);
             if self.sources.get(&address) == Some(&member) {
                 self.sources.remove(&address);
             }
-            if self.left.len() >= LEFT_MAX {
-                self.left.pop_first();
+            if self.retained_budgets.len() >= LEFT_MAX {
+                self.retained_budgets.pop_first();
             }
-            self.left.insert(member, (known.sends, known.gets));
+            self.retained_budgets.insert(member, (known.send_budget, known.receive_budget));
         }
     }
 
@@ -252,13 +252,13 @@ impl Table {
             return Err(RelayError::Itself);
         }
         let known = self.neighbours.get(&relay).ok_or(RelayError::NotConnected)?;
-        if !known.is.relays {
+        if !known.neighbour.relays {
             return Err(RelayError::NotARelay);
         }
-        self.turn(now, member, relay, PEERS_MAX).ok_or(RelayError::TooManyPeers)
+        self.set_route(now, member, relay, PEERS_MAX).ok_or(RelayError::TooManyPeers)
     }
 
-    fn turn(
+    fn set_route(
         &mut self,
         now: BootTime,
         member: MemberId,
@@ -298,19 +298,19 @@ impl Table {
     /// our relays.
     pub(super) fn outgoing(&mut self, now: BootTime, to: SocketAddr) -> Result<Hop, RelayDrop> {
         let peer = self.peers.get_mut(&canonical(to)).ok_or(RelayDrop::NoRelay)?;
-        let relays = |id: &MemberId| self.neighbours.get(id).filter(|known| known.is.relays);
+        let relays = |id: &MemberId| self.neighbours.get(id).filter(|known| known.neighbour.relays);
         let relay = match relays(&peer.relay) {
             Some(known) => known,
             None => {
                 let mut others = self.neighbours.iter();
-                let other = others.find(|(id, known)| known.is.relays && **id != peer.member);
+                let other = others.find(|(id, known)| known.neighbour.relays && **id != peer.member);
                 let (id, known) = other.ok_or(RelayDrop::NoRelay)?;
                 peer.relay = *id;
                 known
             }
         };
         peer.used = now;
-        let Neighbour { address, source, shows, .. } = relay.is;
+        let Neighbour { address, source, send_tag: shows, .. } = relay.neighbour;
         Ok(Hop { to: address, source, header: header(Kind::To, shows, peer.member) })
     }
 
@@ -324,32 +324,32 @@ impl Table {
         let frame = Frame::read(datagram).ok_or(RelayDrop::Malformed)?;
         let sender = *self.sources.get(&canonical(from)).ok_or(RelayDrop::UnknownSender)?;
         let known = self.neighbours.get_mut(&sender).ok_or(RelayDrop::UnknownSender)?;
-        if !bool::from(known.is.expects.ct_eq(&frame.tag)) {
+        if !bool::from(known.neighbour.receive_tag.ct_eq(&frame.tag)) {
             return Err(RelayDrop::WrongTag);
         }
         match frame.kind {
-            Kind::From if !known.is.relays => Err(RelayDrop::NotARelay),
+            Kind::From if !known.neighbour.relays => Err(RelayDrop::NotARelay),
             Kind::From if frame.member == self.own || frame.member == sender => Err(RelayDrop::Malformed),
             Kind::From => {
-                let address = self.turn(now, frame.member, sender, PEERS_PER_RELAY_MAX);
+                let address = self.set_route(now, frame.member, sender, PEERS_PER_RELAY_MAX);
                 address.map(Incoming::Deliver).ok_or(RelayDrop::TooManyPeers)
             }
             Kind::To if !self.serves => Err(RelayDrop::NotServing),
             Kind::To => {
-                if !known.sends.allows(now, datagram.len()) {
+                if !known.send_budget.allows(now, datagram.len()) {
                     return Err(RelayDrop::OverBudget);
                 }
                 // Charge the sender even if the packet cannot be forwarded.
-                known.sends.take(datagram.len());
+                known.send_budget.charge(datagram.len());
                 if frame.member == sender {
                     return Err(RelayDrop::UnknownDestination);
                 }
                 let to = self.neighbours.get_mut(&frame.member).ok_or(RelayDrop::UnknownDestination)?;
-                if !to.gets.allows(now, datagram.len()) {
+                if !to.receive_budget.allows(now, datagram.len()) {
                     return Err(RelayDrop::OverBudget);
                 }
-                to.gets.take(datagram.len());
-                let Neighbour { address, source, shows, .. } = to.is;
+                to.receive_budget.charge(datagram.len());
+                let Neighbour { address, source, send_tag: shows, .. } = to.neighbour;
                 Ok(Incoming::Forward(Hop { to: address, source, header: header(Kind::From, shows, sender) }))
             }
         }
@@ -382,8 +382,8 @@ mod tests {
             connection: 7,
             address: at(other),
             source: None,
-            shows: tag(own, other),
-            expects: tag(other, own),
+            send_tag: tag(own, other),
+            receive_tag: tag(other, own),
             relays: other == RELAY,
         }
     }

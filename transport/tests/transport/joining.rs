@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use codeco_protocol::ids::Role;
-use codeco_transport::identity::{ALPN_JOIN, Expected, JoinRefusalCode, JoinToken, MemberKey};
+use codeco_transport::identity::{ALPN_JOIN, ExpectedPeer, JoinRefusalCode, JoinToken, MemberKey};
 use codeco_transport::{ConnectError, JoinConfig, JoinError, RefusalReason, StreamKind, join_fleet};
 
 use crate::refusals::stranger;
@@ -38,7 +38,7 @@ async fn agent_with_a_token_becomes_a_member_and_connects() {
 
     let node = fleet.member_with(&credentials, |_| {});
     let (near, far) = soon("a connection", async {
-        tokio::join!(node.transport.connect(hub.addr, Expected::Hub), hub.transport.accept())
+        tokio::join!(node.transport.connect(hub.addr, ExpectedPeer::Hub), hub.transport.accept())
     })
     .await;
     assert!(near.unwrap().identity().is_hub());

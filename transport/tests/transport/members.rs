@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codeco_protocol::ids::Role;
-use codeco_transport::identity::Expected;
+use codeco_transport::identity::ExpectedPeer;
 use codeco_transport::{
     CloseReason, ConnectError, ConnectionEnd, DatagramError, RefusalReason, StreamKind, Transport,
     TransportConfig,
 };
 
-use crate::stage::{Fleet, PATIENCE, cluster, connected, hasty, must_echo, must_still_serve, node_of, soon};
+use crate::stage::{
+    Fleet, PATIENCE, cluster, connected, must_echo, must_still_serve, node_of, short_deadline_limits, soon,
+};
 
 #[tokio::test]
 async fn members_connected_know_each_other_and_exchange_streams_and_datagrams() {
@@ -51,8 +53,11 @@ async fn both_ends_of_a_connection_derive_the_same_binding_and_no_other_connecti
 async fn member_of_the_wrong_role_or_name_is_refused_by_the_one_who_dials() {
     let fleet = Fleet::new();
     let (north, hub) = (fleet.member(node_of("north")), fleet.member(Role::Hub));
-    let expectations =
-        [Expected::Hub, Expected::NodeOf(cluster("south")), Expected::Id(hub.transport.identity())];
+    let expectations = [
+        ExpectedPeer::Hub,
+        ExpectedPeer::NodeOf(cluster("south")),
+        ExpectedPeer::Id(hub.transport.identity()),
+    ];
     for expected in expectations {
         // Use a new dialler each time, so that its counters show only this refusal.
         let mut dialler = fleet.member(node_of("north"));
@@ -71,10 +76,10 @@ async fn member_of_the_wrong_role_or_name_is_refused_by_the_one_who_dials() {
 async fn member_of_a_role_not_admitted_is_refused_by_the_one_who_accepts() {
     let fleet = Fleet::new();
     let mut picky = fleet.member_with(&fleet.credentials(node_of("north")), |config| {
-        config.admits = Expected::OneOf(vec![Expected::Hub, Expected::NodeOf(cluster("good"))]);
+        config.admits = ExpectedPeer::OneOf(vec![ExpectedPeer::Hub, ExpectedPeer::NodeOf(cluster("good"))]);
     });
     let stranger = fleet.member(node_of("south"));
-    let error = stranger.transport.connect(picky.addr, Expected::Any).await.unwrap_err();
+    let error = stranger.transport.connect(picky.addr, ExpectedPeer::Any).await.unwrap_err();
     assert!(matches!(error, ConnectError::Refused { reason: RefusalReason::WrongIdentity, .. }), "{error}");
     let refusal = picky.must_have_refused(RefusalReason::WrongIdentity).await;
     assert!(refusal.detail.contains("/cluster/south/node/"), "{refusal}");
@@ -134,7 +139,7 @@ async fn peer_of_a_member_that_was_killed_learns_of_it_as_soon_as_that_is_back()
     .await;
     assert_eq!(soon("the end", near.closed()).await, ConnectionEnd::Forgotten);
     let (again, _far) = soon("a connection", async {
-        tokio::join!(node.transport.connect(addr, Expected::Hub), reborn.accept())
+        tokio::join!(node.transport.connect(addr, ExpectedPeer::Hub), reborn.accept())
     })
     .await;
     assert_eq!(*again.unwrap().identity(), reborn.identity());
@@ -161,14 +166,14 @@ async fn closing_everything_tells_each_peer_the_reason() {
     // A peer that is paused until the closed connection is forgotten may get a stateless reset before the
     // close reason. Not every attempt must succeed, but no other outcome is allowed.
     for _ in 0..5 {
-        if everybody_hears_the_reason().await {
+        if all_peers_receive_the_reason().await {
             return;
         }
     }
     panic!("in five tries the reason never reached everybody");
 }
 
-async fn everybody_hears_the_reason() -> bool {
+async fn all_peers_receive_the_reason() -> bool {
     let fleet = Fleet::new();
     let hub = fleet.member(Role::Hub);
     let nodes = [fleet.member(node_of("north")), fleet.member(node_of("south"))];
@@ -197,7 +202,7 @@ async fn member_beyond_the_connection_limit_is_refused_until_another_leaves() {
     let first = fleet.member(node_of("north"));
     let (near, far) = connected(&first, &hub).await;
     let second = fleet.member(node_of("south"));
-    let error = second.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
+    let error = second.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(
         matches!(error, ConnectError::Refused { reason: RefusalReason::TooManyConnections, .. }),
         "{error}"
@@ -207,7 +212,8 @@ async fn member_beyond_the_connection_limit_is_refused_until_another_leaves() {
     near.close(CloseReason::Unneeded);
     soon("the end", far.closed()).await;
     drop((near, far));
-    soon("room", async { while second.transport.connect(hub.addr, Expected::Hub).await.is_err() {} }).await;
+    soon("room", async { while second.transport.connect(hub.addr, ExpectedPeer::Hub).await.is_err() {} })
+        .await;
 }
 
 #[tokio::test]
@@ -233,10 +239,11 @@ async fn credentials_renewed_while_connected_drop_nothing_and_serve_new_connecti
 #[tokio::test]
 async fn dialling_where_nobody_listens_ends_at_the_deadline() {
     let fleet = Fleet::new();
-    let node = fleet.member_with(&fleet.credentials(node_of("north")), |config| config.limits = hasty());
+    let node = fleet
+        .member_with(&fleet.credentials(node_of("north")), |config| config.limits = short_deadline_limits());
     // Bind the port so that no other process answers there, but never read from it.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let error = node.transport.connect(silent.local_addr().unwrap(), Expected::Hub).await.unwrap_err();
+    let error = node.transport.connect(silent.local_addr().unwrap(), ExpectedPeer::Hub).await.unwrap_err();
     assert!(
         matches!(error, ConnectError::Timeout { deadline, .. } if deadline == Duration::from_millis(300)),
         "{error}"

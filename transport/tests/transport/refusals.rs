@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_transport::identity::{
-    ALPN_MEMBER, Credentials, CredentialsSlot, Expected, MemberKey, Validity, join_client_config,
+    ALPN_MEMBER, Credentials, CredentialsSlot, ExpectedPeer, MemberKey, Validity, join_client_config,
 };
 use codeco_transport::{ConnectError, RefusalReason, StreamKind};
 use quinn::crypto::rustls::QuicClientConfig;
 
-use crate::stage::{Fleet, Member, connected, hasty, loopback, must_echo, must_still_serve, node_of, soon};
+use crate::stage::{
+    Fleet, Member, connected, loopback, must_echo, must_still_serve, node_of, short_deadline_limits, soon,
+};
 
 /// Returns a client without a certificate that uses the protocol `alpn`.
 pub(crate) fn stranger(fleet: &Fleet, alpn: &[u8]) -> (quinn::Endpoint, quinn::ClientConfig) {
@@ -18,7 +20,8 @@ pub(crate) fn stranger(fleet: &Fleet, alpn: &[u8]) -> (quinn::Endpoint, quinn::C
 }
 
 fn stranger_tls(fleet: &Fleet, alpn: &[u8]) -> rustls::ClientConfig {
-    let mut tls = join_client_config(fleet.ca.key_hash(), fleet.clock.trust_clock(), Expected::Any).unwrap();
+    let mut tls =
+        join_client_config(fleet.ca.key_hash(), fleet.clock.trust_clock(), ExpectedPeer::Any).unwrap();
     tls.alpn_protocols = vec![alpn.to_vec()];
     tls
 }
@@ -29,7 +32,7 @@ fn quic_config(tls: rustls::ClientConfig) -> quinn::ClientConfig {
 
 /// Returns `true` if the close message contains `word`. A client that was paused for long may get a stateless
 /// reset instead, so each test also checks the refusal that the peer recorded.
-fn says(end: &str, word: &str) -> bool {
+fn close_message_contains(end: &str, word: &str) -> bool {
     end.contains(word) || end == "reset by peer"
 }
 
@@ -51,7 +54,7 @@ async fn stranger_without_a_certificate_is_refused_as_a_member() {
     let fleet = Fleet::new();
     let mut hub = fleet.member(Role::Hub);
     let end = end_of_stranger(&hub, stranger(&fleet, ALPN_MEMBER)).await;
-    assert!(says(&end, "must show a certificate"), "{end}");
+    assert!(close_message_contains(&end, "must show a certificate"), "{end}");
     hub.must_have_refused(RefusalReason::NoCertificate).await;
     must_still_serve(&fleet, &hub).await;
 }
@@ -72,7 +75,7 @@ async fn member_of_a_foreign_authority_of_the_same_name_is_refused_by_both_sides
 
     // The foreign member does not trust us either.
     let mut honest_foreigner = foreign.member(node_of("north"));
-    let error = honest_foreigner.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
+    let error = honest_foreigner.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(matches!(error, ConnectError::NotTrusted { reason: RefusalReason::ForeignCa, .. }), "{error}");
     honest_foreigner.must_have_refused(RefusalReason::ForeignCa).await;
     let noticed = soon("the hub to notice", hub.refusals.recv()).await.unwrap();
@@ -100,10 +103,10 @@ async fn agent_that_claims_to_be_the_hub_is_refused_and_its_caller_finds_the_rea
     let fleet = Fleet::new();
     let (false_hub, hub) = (fleet.member(node_of("north")), fleet.member(Role::Hub));
     let mut node = fleet.member(node_of("north"));
-    let error = node.transport.connect(false_hub.addr, Expected::Hub).await.unwrap_err();
+    let error = node.transport.connect(false_hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(error.to_string().contains("a hub was expected"), "{error}");
     node.must_have_refused(RefusalReason::WrongIdentity).await;
-    let real = soon("the hub", node.transport.connect(hub.addr, Expected::Hub)).await.unwrap();
+    let real = soon("the hub", node.transport.connect(hub.addr, ExpectedPeer::Hub)).await.unwrap();
     assert!(real.identity().is_hub());
 }
 
@@ -146,14 +149,14 @@ async fn member_whose_certificate_has_expired_is_refused_by_both_sides() {
     let (near, far) = connected(&node, &hub).await;
 
     fleet.clock.advance(2 * hour);
-    let error = node.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
+    let error = node.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(
         matches!(error, ConnectError::Refused { reason: RefusalReason::CertificateExpired, .. }),
         "{error}"
     );
     hub.must_have_refused(RefusalReason::CertificateExpired).await;
 
-    let error = hub.transport.connect(node.addr, Expected::Any).await.unwrap_err();
+    let error = hub.transport.connect(node.addr, ExpectedPeer::Any).await.unwrap_err();
     assert!(
         matches!(error, ConnectError::NotTrusted { reason: RefusalReason::CertificateExpired, .. }),
         "{error}"
@@ -176,7 +179,7 @@ async fn wall_clock_set_back_does_not_bring_an_expired_certificate_to_life() {
     clock.raise_floor(codeco_protocol::units::WallTime(fleet.clock.now().0 + 2 * 3_600_000));
     assert!(clock.is_behind());
     let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |config| config.clock = clock);
-    assert!(node.transport.connect(hub.addr, Expected::Hub).await.is_err());
+    assert!(node.transport.connect(hub.addr, ExpectedPeer::Hub).await.is_err());
     hub.must_have_refused(RefusalReason::CertificateExpired).await;
     must_still_serve(&fleet, &hub).await;
 }
@@ -213,10 +216,11 @@ async fn garbage_on_the_port_is_counted_while_a_good_connection_keeps_working() 
 #[tokio::test]
 async fn member_that_shakes_hands_and_then_says_nothing_is_refused_at_the_deadline() {
     let fleet = Fleet::new();
-    let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits = hasty());
+    let mut hub =
+        fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits = short_deadline_limits());
     let silent = impostor(&fleet, &fleet.credentials(node_of("north")));
     let end = end_of_stranger(&hub, silent).await;
-    assert!(says(&end, "not over in time"), "{end}");
+    assert!(close_message_contains(&end, "not over in time"), "{end}");
     hub.must_have_refused(RefusalReason::HandshakeTimeout).await;
     must_still_serve(&fleet, &hub).await;
 }
@@ -264,7 +268,7 @@ async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
         let (mut send, _receive) = connection.open_bi().await.unwrap();
         send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, oldest, newest]).await.unwrap();
         let end = soon("the end", connection.closed()).await.to_string();
-        assert!(says(&end, &format!("speaks protocol {oldest} to {newest}")), "{end}");
+        assert!(close_message_contains(&end, &format!("speaks protocol {oldest} to {newest}")), "{end}");
     }
     hub.must_have_refused(RefusalReason::NoCommonProtocol).await;
     must_still_serve(&fleet, &hub).await;

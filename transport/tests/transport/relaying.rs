@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use codeco_protocol::ids::{MemberId, Role};
-use codeco_transport::identity::Expected;
+use codeco_transport::identity::ExpectedPeer;
 use codeco_transport::{
     CloseReason, ConnectError, Impairment, Limits, PeerConnection, Peers, RelayDrop, StreamKind, Transport,
     is_relayed,
@@ -16,7 +16,7 @@ use crate::stage::{Fleet, Member, loopback, node_of, soon};
 const LONG: Duration = Duration::from_secs(600);
 
 /// A hub and two members connected to it. Direct packets between the two members are dropped.
-struct Apart {
+struct RelayFixture {
     fleet: Fleet,
     hub: Member,
     ends: [Member; 2],
@@ -25,18 +25,18 @@ struct Apart {
 }
 
 async fn connect(from: &Member, to: &Member) -> (PeerConnection, PeerConnection) {
-    let dialled = soon("a connection", from.transport.connect(to.addr, Expected::Any)).await.unwrap();
+    let dialled = soon("a connection", from.transport.connect(to.addr, ExpectedPeer::Any)).await.unwrap();
     let accepted = soon("the other end", to.transport.accept()).await.unwrap();
     (dialled, accepted)
 }
 
-async fn apart() -> Apart {
-    ends_of_a_hub(true, loopback()).await
+async fn partitioned_pair() -> RelayFixture {
+    relay_fixture(true, loopback()).await
 }
 
 /// Builds the fixture. If `cut` is false, fault injection is off, so packets are sent and received in
 /// batches.
-async fn ends_of_a_hub(cut: bool, listen: SocketAddr) -> Apart {
+async fn relay_fixture(cut: bool, listen: SocketAddr) -> RelayFixture {
     let fleet = Fleet::new();
     let limits = Limits {
         idle_timeout: Duration::from_secs(7),
@@ -64,7 +64,7 @@ async fn ends_of_a_hub(cut: bool, listen: SocketAddr) -> Apart {
         hub.transport.relaying().admit(&accepted, false);
         kept.extend([dialled, accepted]);
     }
-    Apart { fleet, hub, ends, kept }
+    RelayFixture { fleet, hub, ends, kept }
 }
 
 fn id(member: &Member) -> MemberId {
@@ -73,7 +73,7 @@ fn id(member: &Member) -> MemberId {
 
 async fn dial_relayed(from: &Transport, to: &Member, relay: &Member) -> Result<PeerConnection, ConnectError> {
     let address = from.relaying().open(id(to), id(relay)).unwrap();
-    soon("a relayed connection", from.connect(address, Expected::Id(to.transport.identity()))).await
+    soon("a relayed connection", from.connect(address, ExpectedPeer::Id(to.transport.identity()))).await
 }
 
 /// Sends `len` bytes over a stream and checks that they are echoed.
@@ -99,7 +99,7 @@ async fn echo(near: &PeerConnection, far: &PeerConnection, len: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_lose_each_others_packets_are_connected_end_to_end_through_a_relay() {
-    let Apart { hub, ends: [a, b], kept, .. } = apart().await;
+    let RelayFixture { hub, ends: [a, b], kept, .. } = partitioned_pair().await;
     let dialled = dial_relayed(&a.transport, &b, &hub).await.unwrap();
     let accepted = soon("the other end", b.transport.accept()).await.unwrap();
 
@@ -129,7 +129,7 @@ async fn members_that_lose_each_others_packets_are_connected_end_to_end_through_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_of_the_socket_are_taken_apart_for_relayed_peers_and_for_others_beside_them() {
-    let Apart { hub, ends: [a, b], kept, .. } = ends_of_a_hub(false, loopback()).await;
+    let RelayFixture { hub, ends: [a, b], kept, .. } = relay_fixture(false, loopback()).await;
     let dialled = dial_relayed(&a.transport, &b, &hub).await.unwrap();
     let accepted = soon("the other end", b.transport.accept()).await.unwrap();
     let direct = connect(&a, &b).await;
@@ -154,7 +154,7 @@ async fn endpoints_that_speak_ipv6_relay_like_those_that_do_not() {
         eprintln!("skipped: IPv6 is needed: {missing}");
         return;
     }
-    let Apart { hub, ends: [a, b], kept: _kept, .. } = ends_of_a_hub(true, listen).await;
+    let RelayFixture { hub, ends: [a, b], kept: _kept, .. } = relay_fixture(true, listen).await;
     let dialled = dial_relayed(&a.transport, &b, &hub).await.unwrap();
     let accepted = soon("the other end", b.transport.accept()).await.unwrap();
     echo(&dialled, &accepted, 100_000).await;
@@ -164,20 +164,21 @@ async fn endpoints_that_speak_ipv6_relay_like_those_that_do_not() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_that_relays_is_not_taken_for_the_one_that_was_dialled() {
-    let Apart { fleet, hub, ends: [a, b], kept: _kept } = apart().await;
+    let RelayFixture { fleet, hub, ends: [a, b], kept: _kept } = partitioned_pair().await;
     // The member behind the relay is not the expected one, although it belongs to the same fleet.
     let stranger = fleet.credentials(node_of("east")).identity().clone();
     let address = a.transport.relaying().open(id(&b), id(&hub)).unwrap();
-    let refused = soon("a refusal", a.transport.connect(address, Expected::Id(stranger))).await.unwrap_err();
+    let refused =
+        soon("a refusal", a.transport.connect(address, ExpectedPeer::Id(stranger))).await.unwrap_err();
     assert!(matches!(refused, ConnectError::NotTrusted { .. }), "{refused}");
     // A direct dial times out.
-    let lost = soon("a time-out", a.transport.connect(b.addr, Expected::Any)).await.unwrap_err();
+    let lost = soon("a time-out", a.transport.connect(b.addr, ExpectedPeer::Any)).await.unwrap_err();
     assert!(matches!(lost, ConnectError::Timeout { .. }), "{lost}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_that_goes_takes_the_relayed_connection_with_it_and_one_more_relay_keeps_it() {
-    let Apart { fleet, hub, ends: [a, b], kept } = apart().await;
+    let RelayFixture { fleet, hub, ends: [a, b], kept } = partitioned_pair().await;
     let second = fleet.member(Role::Hub);
     second.transport.relaying().serve(true);
     let mut more = Vec::new();
@@ -209,7 +210,7 @@ async fn relay_that_goes_takes_the_relayed_connection_with_it_and_one_more_relay
 
 #[tokio::test]
 async fn packets_that_nobody_may_have_relayed_are_counted_and_go_nowhere() {
-    let Apart { hub, ends: [a, b], kept: _kept, .. } = apart().await;
+    let RelayFixture { hub, ends: [a, b], kept: _kept, .. } = partitioned_pair().await;
     let stranger = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let mut packet = vec![7, 0x11, 0, 0, 0, 0, 0, 0, 0, 0];
     packet.extend(id(&b).0.to_be_bytes());

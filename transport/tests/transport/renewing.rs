@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
-    Asker, CERTIFICATE_LIFE, Ca, Credentials, Expected, MemberKey, RenewGrant, RenewHandler, RenewRequest,
-    Revocation, Revoked, SignedTrust, Trust, TrustClock, TrustDomain, TrustList, Validity,
+    CERTIFICATE_LIFE, Ca, Credentials, ExpectedPeer, MemberKey, RenewGrant, RenewHandler, RenewRequest,
+    RenewRequester, Revocation, RevocationTarget, SignedTrust, Trust, TrustClock, TrustDomain, TrustList,
+    Validity,
 };
 use codeco_transport::{ConnectError, RefusalReason, RenewError};
 
@@ -19,14 +20,14 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// A renewal handler that renews every authenticated node.
 #[derive(Debug)]
-struct Desk {
+struct MockRenewer {
     ca: Arc<Ca>,
     clock: TrustClock,
 }
 
 #[async_trait]
-impl RenewHandler for Desk {
-    async fn renew(&self, asker: Asker, request: RenewRequest) -> Result<RenewGrant, String> {
+impl RenewHandler for MockRenewer {
+    async fn renew(&self, asker: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
         if asker.identity().cluster().is_none() {
             return Err("only nodes".to_owned());
         }
@@ -44,8 +45,8 @@ impl RenewHandler for Desk {
     }
 }
 
-fn desk(fleet: &Fleet) -> Arc<Desk> {
-    Arc::new(Desk { ca: fleet.ca.clone(), clock: fleet.clock.trust_clock() })
+fn mock_renewer(fleet: &Fleet) -> Arc<MockRenewer> {
+    Arc::new(MockRenewer { ca: fleet.ca.clone(), clock: fleet.clock.trust_clock() })
 }
 
 fn node_with_key(fleet: &Fleet, life: Duration) -> (MemberKey, Credentials) {
@@ -61,33 +62,33 @@ fn request(key: &MemberKey) -> RenewRequest {
     RenewRequest { signing_request: key.signing_request().unwrap(), issuer_request: None }
 }
 
-fn list(version: u64, roots: &[&Ca], revoked: &[Revoked]) -> TrustList {
+fn list(version: u64, roots: &[&Ca], revoked: &[RevocationTarget]) -> TrustList {
     let at = WallTime(1);
     TrustList {
         trust_domain: "fleet.example".to_owned(),
         version,
         roots: roots.iter().map(|ca| ca.certificate().to_vec()).collect(),
         active: roots.last().unwrap().key_hash(),
-        revoked: revoked.iter().map(|what| Revocation { what: *what, at }).collect(),
+        revoked: revoked.iter().map(|what| Revocation { target: *what, at }).collect(),
     }
 }
 
 #[tokio::test]
 async fn member_whose_certificate_has_expired_may_renew_it_and_do_nothing_else_before() {
     let fleet = Fleet::new();
-    let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(desk(&fleet)));
+    let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(mock_renewer(&fleet)));
     let (key, credentials) = node_with_key(&fleet, HOUR);
     let node = fleet.member_with(&credentials, |_| {});
     let (near, far) = connected(&node, &hub).await;
     fleet.clock.advance(2 * HOUR);
 
-    let error = node.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
+    let error = node.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     let expired = RefusalReason::CertificateExpired;
     assert!(matches!(error, ConnectError::Refused { reason, .. } if reason == expired), "{error}");
     let noted = hub.must_have_refused(expired).await;
     assert!(noted.detail.contains("only get a fresh one"), "{noted}");
 
-    let grant = node.transport.renew_at(hub.addr, Expected::Hub, &request(&key)).await.unwrap();
+    let grant = node.transport.renew_at(hub.addr, ExpectedPeer::Hub, &request(&key)).await.unwrap();
     assert_eq!(grant.life_ms, 1, "the hub knew that it had expired");
     let renewed = grant.credentials(&key).unwrap();
     assert_eq!(renewed.identity(), credentials.identity());
@@ -101,19 +102,19 @@ async fn member_whose_certificate_has_expired_may_renew_it_and_do_nothing_else_b
 #[tokio::test]
 async fn member_that_was_revoked_neither_connects_nor_renews_and_others_do() {
     let fleet = Fleet::new();
-    let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(desk(&fleet)));
+    let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(mock_renewer(&fleet)));
     let (key, credentials) = node_with_key(&fleet, HOUR);
     let node = fleet.member_with(&credentials, |_| {});
     let (_near, far) = connected(&node, &hub).await;
-    let what = Revoked::Member(credentials.identity().id);
+    let what = RevocationTarget::Member(credentials.identity().id);
     let signed = SignedTrust::sign(&list(1, &[&fleet.ca], &[what]), &[&fleet.ca]).unwrap();
     assert!(hub.transport.trust().adopt(&signed).unwrap());
     assert_eq!(hub.transport.trust().revoked(far.chain()), Some(what));
 
-    let error = node.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
+    let error = node.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(matches!(error, ConnectError::Refused { reason: RefusalReason::Revoked, .. }), "{error}");
     hub.must_have_refused(RefusalReason::Revoked).await;
-    let error = node.transport.renew_at(hub.addr, Expected::Hub, &request(&key)).await.unwrap_err();
+    let error = node.transport.renew_at(hub.addr, ExpectedPeer::Hub, &request(&key)).await.unwrap_err();
     assert!(
         matches!(error, RenewError::Connect(ConnectError::Refused { reason: RefusalReason::Revoked, .. })),
         "{error}"
@@ -146,7 +147,7 @@ async fn members_of_two_authorities_meet_while_both_are_trusted_and_not_after() 
     must_echo(&near, &far).await;
     must_echo(&newer, &newer_far).await;
     // The hub still presents a certificate from the old authority.
-    let error = node.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
+    let error = node.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(matches!(error, ConnectError::NotTrusted { reason: RefusalReason::ForeignCa, .. }), "{error}");
 }
 
@@ -156,7 +157,7 @@ async fn process_that_certifies_nobody_says_so() {
     let (other, node) = (fleet.member(node_of("north")), fleet.member(node_of("north")));
     let key = MemberKey::generate().unwrap();
     let request = request(&key);
-    let asked = node.transport.renew_at(other.addr, Expected::Any, &request);
+    let asked = node.transport.renew_at(other.addr, ExpectedPeer::Any, &request);
     let error = soon("an answer", asked).await.unwrap_err().to_string();
     assert!(error.contains("certifies nobody"), "{error}");
 }
@@ -164,7 +165,7 @@ async fn process_that_certifies_nobody_says_so() {
 #[tokio::test]
 async fn member_whose_clock_is_in_1970_connects_and_renews() {
     let fleet = Fleet::new();
-    let hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(desk(&fleet)));
+    let hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(mock_renewer(&fleet)));
     let (key, credentials) = node_with_key(&fleet, HOUR);
     // The member's last persisted time is long before any of these certificates.
     let clock = TrustClock::with_source(|| WallTime(5_000));
@@ -173,13 +174,13 @@ async fn member_whose_clock_is_in_1970_connects_and_renews() {
     assert!(clock.is_behind());
     let (near, far) = connected(&node, &hub).await;
     must_echo(&near, &far).await;
-    let grant = node.transport.renew_at(hub.addr, Expected::Hub, &request(&key)).await.unwrap();
+    let grant = node.transport.renew_at(hub.addr, ExpectedPeer::Hub, &request(&key)).await.unwrap();
     let renewed = grant.credentials(&key).unwrap();
     assert!(renewed.validity().not_after > credentials.validity().not_after);
     // A member with a known clock rejects certificates that are not valid yet.
     let early = TrustClock::with_source(|| WallTime(1_700_000_000_000));
     let strict = fleet.member_with(&credentials, |config| config.clock = early);
-    let error = strict.transport.connect(hub.addr, Expected::Hub).await.unwrap_err();
+    let error = strict.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(matches!(error, ConnectError::NotTrusted { .. }), "{error}");
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
-    CERTIFICATE_LIFE, Ca, Credentials, Expected, MemberKey, Registrar, TokenBook, TokenBookLimits,
+    CERTIFICATE_LIFE, Ca, Credentials, ExpectedPeer, MemberKey, Registrar, TokenBook, TokenBookLimits,
     TrustClock, TrustDomain, Validity,
 };
 use codeco_transport::{
@@ -42,9 +42,9 @@ pub(crate) fn node_of(name: &str) -> Role {
 
 /// A manually advanced wall clock, shared by all members of a fleet.
 #[derive(Clone)]
-pub(crate) struct HandClock(Arc<AtomicU64>);
+pub(crate) struct ManualClock(Arc<AtomicU64>);
 
-impl HandClock {
+impl ManualClock {
     fn new() -> Self {
         Self(Arc::new(AtomicU64::new(1_800_000_000_000)))
     }
@@ -66,12 +66,12 @@ impl HandClock {
 /// A trust domain with its authority.
 pub(crate) struct Fleet {
     pub(crate) ca: Arc<Ca>,
-    pub(crate) clock: HandClock,
+    pub(crate) clock: ManualClock,
 }
 
 impl Fleet {
     pub(crate) fn new() -> Self {
-        let clock = HandClock::new();
+        let clock = ManualClock::new();
         let trust_domain = TrustDomain::new("fleet.example").unwrap();
         Self { ca: Arc::new(Ca::create(&trust_domain, clock.now()).unwrap()), clock }
     }
@@ -142,7 +142,7 @@ impl Member {
 /// Both ends of a new connection, dialled by `from`.
 pub(crate) async fn connected(from: &Member, to: &Member) -> (PeerConnection, PeerConnection) {
     let (dialled, accepted) = soon("a connection", async {
-        tokio::join!(from.transport.connect(to.addr, Expected::Any), to.transport.accept())
+        tokio::join!(from.transport.connect(to.addr, ExpectedPeer::Any), to.transport.accept())
     })
     .await;
     (dialled.unwrap(), accepted.unwrap())
@@ -174,6 +174,6 @@ pub(crate) async fn must_still_serve(fleet: &Fleet, to: &Member) {
 }
 
 /// Returns limits with a short handshake deadline.
-pub(crate) fn hasty() -> Limits {
+pub(crate) fn short_deadline_limits() -> Limits {
     Limits { handshake_deadline: Duration::from_millis(300), ..Limits::default() }
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use codeco_membership::View;
-use codeco_placement::home::{AppSpec, ApplyError, NodeSeen};
+use codeco_placement::home::{AppSpec, ApplyError, ReportedNode};
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, Each, ErrorBody, ResolvedApp, codes};
 use codeco_protocol::ids::{AppName, AppUid};
 
 use super::fleet::{MemberFleet, error};
-use super::intents::{beyond_processes, without_effect};
+use super::intents::{process_runtime_warnings, without_effect};
 use crate::acm::fleet::{ApiError, Applied};
 use crate::clock::{boot_now, wall_now};
 use crate::swm::actor::ask;
@@ -24,7 +24,7 @@ impl MemberFleet {
             let message = details.first().map_or_else(String::new, ToString::to_string);
             let object = Some(format!("app/{}", app.metadata.name));
             let next = Some("correct the fields named and apply again; nothing was changed".into());
-            let code = codes::INVALID_MANIFEST.word().into();
+            let code = codes::INVALID_MANIFEST.as_str().into();
             ApiError { status: 422, body: ErrorBody { code, message, object, next, details } }
         })
     }
@@ -43,12 +43,12 @@ impl MemberFleet {
             let plain = views.iter().chain([&own]).filter(|view| has(view, "runtime", "process"));
             plain.map(|view| has(view, "limits", "cgroup")).min()
         });
-        warnings.extend(limits.into_iter().flat_map(|limits| beyond_processes(resolved, limits)));
+        warnings.extend(limits.into_iter().flat_map(|limits| process_runtime_warnings(resolved, limits)));
         warnings
     }
 
     /// Returns the list of nodes if this application needs it: the home may not have tracked nodes so far.
-    pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<NodeSeen>> {
+    pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<ReportedNode>> {
         let needs = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
         needs.then(|| crate::acm::clusters::nodes(&self.member.commons))
     }
@@ -56,13 +56,13 @@ impl MemberFleet {
     pub(super) async fn apply_one(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
-        self.is_ours(&namespace, &name).await?;
+        self.ensure_owned(&namespace, &name).await?;
         let mut warnings = self.warnings(app, &resolved);
-        warnings.extend(self.infeasible(app).await);
+        warnings.extend(self.infeasibility_warnings(app).await);
         let spec = app_spec(resolved, app, AppUid::random());
         let nodes = self.nodes_for(&spec);
         let applied = ask(&self.home, move |home, now, out| {
-            nodes.into_iter().for_each(|nodes| home.see_nodes(nodes));
+            nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
             home.apply(now, wall_now(), spec, out)
         })
         .await
@@ -77,15 +77,15 @@ impl MemberFleet {
                 next,
             )
         })?;
-        let applied = applied.map_err(|why| not_taken(&name, &why))?;
+        let applied = applied.map_err(|why| apply_error(&name, &why))?;
         let action = match (applied.created, applied.changed) {
             (true, _) => "created",
             (false, true) => "configured",
             (false, false) => "unchanged",
         };
-        let durable_on = self.wait_for_second(applied.uid).await;
+        let durable_on = self.wait_for_backup(applied.uid).await;
         if applied.created {
-            self.keeps_its_name(applied.uid, &namespace, &name).await?;
+            self.ensure_name_kept(applied.uid, &namespace, &name).await?;
         }
         Ok(Applied {
             namespace,
@@ -99,7 +99,7 @@ impl MemberFleet {
 
     /// Waits until two members store the specification, or no keeper can be reached in time. Returns the
     /// number of members that store it.
-    pub(super) async fn wait_for_second(&self, uid: AppUid) -> u32 {
+    pub(super) async fn wait_for_backup(&self, uid: AppUid) -> u32 {
         let began = std::time::Instant::now();
         loop {
             let found = ask(&self.home, move |home, _, _| {
@@ -118,7 +118,7 @@ impl MemberFleet {
 }
 
 /// Returns the API error for an application that the home cannot accept in its current state.
-pub(super) fn not_taken(name: &AppName, why: &ApplyError) -> ApiError {
+pub(super) fn apply_error(name: &AppName, why: &ApplyError) -> ApiError {
     let (status, code, next) = match why {
         ApplyError::Deleting { .. } => {
             (409, codes::APP_DELETING, "`codeco get replicas` shows what is left of it")

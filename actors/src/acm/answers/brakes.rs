@@ -6,7 +6,7 @@ use codeco_protocol::ids::ClusterName;
 use super::fleet::{MemberFleet, error};
 use crate::acm::api::BrakeView;
 use crate::acm::fleet::ApiError;
-use crate::evidence::Note;
+use crate::evidence::NewEvent;
 use crate::fabric::{InspectError, InspectRequest};
 use crate::swm::actor::ask;
 
@@ -22,7 +22,7 @@ impl MemberFleet {
             error(503, codes::HOME_UNAVAILABLE, object.clone(), message, "ask again: twice changes nothing")
         })?;
         if home {
-            self.member.events.tell(Note {
+            self.member.events.record(NewEvent {
                 kind: EventType::Normal,
                 reason: "BrakeReleased",
                 object_kind: "Cluster",

@@ -11,13 +11,13 @@ use codeco_protocol::gossip::CertificateFact;
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::serial::Serial;
 use codeco_protocol::units::WallTime;
-use codeco_transport::identity::{ChainSummary, KeyHash, Revoked, Trust, certificate_pem};
+use codeco_transport::identity::{ChainSummary, KeyHash, RevocationTarget, Trust, certificate_pem};
 use serde::{Deserialize, Serialize};
 
 use super::fleet::{MemberFleet, error};
 use crate::acm::fleet::{ApiError, Filter};
-use crate::evidence::Note;
-use crate::fabric::Commons;
+use crate::evidence::NewEvent;
+use crate::fabric::SharedState;
 
 /// Phase of a hand-over to another authority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum Handover {
     /// No hand-over is under way.
     None,
     /// The successor is being announced to all members.
-    MadeKnown,
+    Announced,
     /// The successor is active, and all members get new certificates.
     Reissuing,
 }
@@ -33,7 +33,7 @@ pub enum Handover {
 /// A member whose certificate this authority issued.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Certified {
+pub struct CertifiedMember {
     /// The member's identity.
     pub identity: Identity,
     /// Expiry of the last certificate that this authority issued to the member.
@@ -42,7 +42,7 @@ pub struct Certified {
 
 /// A member's progress in following the authority, as the member reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct TrustStatus {
     /// Version of the trust list that the member uses.
     pub trust: u64,
     /// The authority that its certificate chains to.
@@ -52,12 +52,12 @@ pub struct Standing {
 /// Operations of a certificate authority that the API offers. They write to disk.
 pub trait CertAuthority: Send + Sync + 'static {
     /// Returns the members certified by this authority, whether reachable or not.
-    fn members(&self) -> Vec<Certified>;
+    fn members(&self) -> Vec<CertifiedMember>;
     /// Revokes a member or a certificate. Returns `false` if it was already revoked.
     ///
     /// # Errors
     /// A message for the user if the change could not be persisted.
-    fn revoke(&self, what: Revoked) -> Result<bool, String>;
+    fn revoke(&self, what: RevocationTarget) -> Result<bool, String>;
     /// Begins a hand-over to a new authority. Returns `false` if one is already under way.
     ///
     /// # Errors
@@ -66,11 +66,11 @@ pub trait CertAuthority: Send + Sync + 'static {
     /// Returns the phase of the hand-over.
     fn handover(&self) -> Handover;
     /// Returns the members that the next step of the hand-over waits for.
-    fn awaited(&self, standings: &BTreeMap<MemberId, Standing>) -> Vec<Identity>;
+    fn awaited(&self, standings: &BTreeMap<MemberId, TrustStatus>) -> Vec<Identity>;
 }
 
 /// Summarises the certificate chain that a member has published.
-fn read(fact: &CertificateFact) -> Option<ChainSummary> {
+fn chain_summary(fact: &CertificateFact) -> Option<ChainSummary> {
     let chain: Vec<_> = fact.chain.iter().take(4).map(|der| der.as_slice().into()).collect();
     ChainSummary::of(&chain).ok()
 }
@@ -80,18 +80,18 @@ fn authority_of(fact: &CertificateFact) -> Option<KeyHash> {
 }
 
 /// Returns the trust status that each member has published.
-pub fn standings(commons: &Commons) -> BTreeMap<MemberId, Standing> {
+pub fn trust_statuses(commons: &SharedState) -> BTreeMap<MemberId, TrustStatus> {
     commons.with_views(|views| {
-        let told = views.iter().filter_map(|view| {
+        let published = views.iter().filter_map(|view| {
             let fact = view.certificate()?;
-            Some((view.identity.id, Standing { trust: fact.trust, authority: authority_of(fact)? }))
+            Some((view.identity.id, TrustStatus { trust: fact.trust, authority: authority_of(fact)? }))
         });
-        told.collect()
+        published.collect()
     })
 }
 
 /// Returns a node's conditions that concern its identity: revocation and a wrong wall clock.
-pub(super) fn conditions(commons: &Commons, view: &View) -> Vec<Condition> {
+pub(super) fn conditions(commons: &SharedState, view: &View) -> Vec<Condition> {
     let mut conditions = Vec::new();
     let mut add = |kind: &str, reason: &str, message: &str, since| {
         conditions.push(Condition {
@@ -103,7 +103,7 @@ pub(super) fn conditions(commons: &Commons, view: &View) -> Vec<Condition> {
         });
     };
     let fact = view.certificate();
-    let chain = fact.and_then(read);
+    let chain = fact.and_then(chain_summary);
     let trust = commons.transport.trust();
     let revoked = trust.is_member_revoked(view.identity.id)
         || chain.as_ref().is_some_and(|chain| trust.revoked(chain).is_some());
@@ -130,7 +130,7 @@ impl MemberFleet {
     }
 
     /// Returns `CLUSTER/NODE`, the name of a hub, or else the identity.
-    fn called(&self, identity: &Identity) -> String {
+    fn display_name(&self, identity: &Identity) -> String {
         let name = if *identity == self.member.commons.own {
             Some(self.member.name.clone())
         } else {
@@ -145,7 +145,7 @@ impl MemberFleet {
     }
 
     fn cert(&self, identity: &Identity, fact: &CertificateFact, now: WallTime) -> Option<CertView> {
-        let chain = read(fact)?;
+        let chain = chain_summary(fact)?;
         let not_after = chain.validity.not_after;
         let due = now.0 + not_after.0.saturating_sub(chain.validity.not_before.0) / 3 >= not_after.0;
         let revoked = self.trust().is_member_revoked(identity.id) || self.trust().revoked(&chain).is_some();
@@ -157,10 +157,10 @@ impl MemberFleet {
         };
         let holder = |holder: MemberId| {
             let role = identity.role.clone();
-            self.called(&Identity { role, id: holder })
+            self.display_name(&Identity { role, id: holder })
         };
         Some(CertView {
-            member: self.called(identity),
+            member: self.display_name(identity),
             id: identity.id,
             serial: Some(chain.serial.to_string()),
             issuer: chain.issuer.map_or("authority".to_owned(), |by| holder(by.holder)),
@@ -178,22 +178,22 @@ impl MemberFleet {
     /// Lists all known certificates, sorted by member.
     pub(super) fn certs_now(&self, filter: &Filter) -> List<CertView> {
         let (commons, now) = (&self.member.commons, self.member.commons.transport.clock().now());
-        let mut told: BTreeMap<MemberId, CertView> = BTreeMap::new();
+        let mut by_member: BTreeMap<MemberId, CertView> = BTreeMap::new();
         let views: Vec<(Identity, CertificateFact)> = commons.with_views(|views| {
             views.iter().filter_map(|v| Some((v.identity.clone(), v.certificate()?.clone()))).collect()
         });
         let mut identities: BTreeMap<MemberId, Identity> = BTreeMap::new();
         for (identity, fact) in &views {
             identities.insert(identity.id, identity.clone());
-            told.extend(self.cert(identity, fact, now).map(|cert| (identity.id, cert)));
+            by_member.extend(self.cert(identity, fact, now).map(|cert| (identity.id, cert)));
         }
         for known in self.authority.as_ref().map(|authority| authority.members()).unwrap_or_default() {
             let id = known.identity.id;
             identities.entry(id).or_insert_with(|| known.identity.clone());
             let state =
                 if self.trust().is_member_revoked(id) { CertState::Revoked } else { CertState::Unknown };
-            told.entry(id).or_insert_with(|| CertView {
-                member: self.called(&known.identity),
+            by_member.entry(id).or_insert_with(|| CertView {
+                member: self.display_name(&known.identity),
                 id,
                 serial: None,
                 issuer: "authority".to_owned(),
@@ -217,8 +217,8 @@ impl MemberFleet {
             clock_unknown: commons.transport.clock().is_behind(),
             trust: self.trust().version(),
         };
-        told.extend(self.cert(&own, &fact, now).map(|cert| (own.id, cert)));
-        let mut certs: Vec<CertView> = told.into_values().collect();
+        by_member.extend(self.cert(&own, &fact, now).map(|cert| (own.id, cert)));
+        let mut certs: Vec<CertView> = by_member.into_values().collect();
         certs.retain(|cert| {
             let of = identities.get(&cert.id).and_then(Identity::cluster);
             filter.cluster.as_ref().is_none_or(|cluster| of == Some(cluster))
@@ -229,7 +229,7 @@ impl MemberFleet {
     }
 
     /// Resolves the target of a revocation: a member by name or id, or a certificate by serial number.
-    fn target(&self, target: &str) -> Result<(Revoked, String), ApiError> {
+    fn resolve_target(&self, target: &str) -> Result<(RevocationTarget, String), ApiError> {
         let certs = self.certs_now(&Filter::default()).items;
         let own = self.member.commons.own.id;
         let by_name: Vec<&CertView> =
@@ -245,7 +245,10 @@ impl MemberFleet {
         match by_name.as_slice() {
             [cert] => {
                 not_own(cert.id)?;
-                return Ok((Revoked::Member(cert.id), format!("member {} ({})", cert.member, cert.id)));
+                return Ok((
+                    RevocationTarget::Member(cert.id),
+                    format!("member {} ({})", cert.member, cert.id),
+                ));
             }
             [] => {}
             _ => {
@@ -261,7 +264,7 @@ impl MemberFleet {
                 not_own(owner.id)?;
             }
             let whose = owner.map_or(String::new(), |cert| format!(" of {}", cert.member));
-            return Ok((Revoked::Certificate(serial), format!("certificate {serial}{whose}")));
+            return Ok((RevocationTarget::Certificate(serial), format!("certificate {serial}{whose}")));
         }
         let message = format!("no member and no certificate {target} is known here");
         let next =
@@ -270,23 +273,23 @@ impl MemberFleet {
     }
 
     pub(super) fn revoke_target(&self, target: &str) -> Result<RevokedView, ApiError> {
-        let authority = self.an_authority()?;
-        let (what, words) = self.target(target)?;
+        let authority = self.require_authority()?;
+        let (what, description) = self.resolve_target(target)?;
         let revoked = tokio::task::block_in_place(|| authority.revoke(what));
         let new = revoked.map_err(|e| self.unavailable(e))?;
         if new {
-            self.member.events.tell(Note {
+            self.member.events.record(NewEvent {
                 kind: EventType::Warning,
                 reason: "Revoked",
                 object_kind: "Member",
                 object: target.to_owned(),
-                message: format!("{words} is revoked; every member is told"),
+                message: format!("{description} is revoked; every member is told"),
             });
         }
-        Ok(RevokedView { what: words, before: !new, trust: self.trust().version() })
+        Ok(RevokedView { what: description, before: !new, trust: self.trust().version() })
     }
 
-    fn an_authority(&self) -> Result<&Arc<dyn CertAuthority>, ApiError> {
+    fn require_authority(&self) -> Result<&Arc<dyn CertAuthority>, ApiError> {
         self.authority.as_ref().ok_or_else(|| {
             let message = format!("{} is no authority", self.member.name);
             error(
@@ -305,10 +308,10 @@ impl MemberFleet {
     }
 
     pub(super) fn begin_handover(&self) -> Result<CaView, ApiError> {
-        let authority = self.an_authority()?;
+        let authority = self.require_authority()?;
         let begun = tokio::task::block_in_place(|| authority.rotate());
         if begun.map_err(|e| self.unavailable(e))? {
-            self.member.events.tell(Note {
+            self.member.events.record(NewEvent {
                 kind: EventType::Normal,
                 reason: "AuthorityHandover",
                 object_kind: "Member",
@@ -321,9 +324,9 @@ impl MemberFleet {
 
     pub(super) fn ca_now(&self) -> CaView {
         let list = self.trust().list();
-        let told = standings(&self.member.commons);
+        let statuses = trust_statuses(&self.member.commons);
         let authority = self.authority.as_ref();
-        let awaited = authority.map(|authority| authority.awaited(&told)).unwrap_or_default();
+        let awaited = authority.map(|authority| authority.awaited(&statuses)).unwrap_or_default();
         let handover = authority.map_or(Handover::None, |authority| authority.handover());
         let hashes = list.roots.iter().filter_map(|der| KeyHash::of_certificate(der).ok());
         CaView {
@@ -332,11 +335,11 @@ impl MemberFleet {
             certificates: list.roots.iter().map(|der| certificate_pem(der)).collect(),
             handover: match handover {
                 Handover::None => "none",
-                Handover::MadeKnown => "madeKnown",
+                Handover::Announced => "madeKnown",
                 Handover::Reissuing => "reissuing",
             }
             .to_owned(),
-            awaited: awaited.iter().map(|identity| self.called(identity)).collect(),
+            awaited: awaited.iter().map(|identity| self.display_name(identity)).collect(),
             trust: list.version,
             revocations: u32::try_from(list.revoked.len()).unwrap_or(u32::MAX),
         }

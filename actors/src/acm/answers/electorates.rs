@@ -6,13 +6,13 @@ use codeco_protocol::token::Term;
 
 use super::fleet::{MemberFleet, error};
 use crate::acm::fleet::ApiError;
-use crate::evidence::Note;
+use crate::evidence::NewEvent;
 use crate::fabric::{InspectRequest, inspect};
 
 impl MemberFleet {
     /// Fails if the cluster already has an electorate. A new one requires revoking the old lead and declaring
     /// the cluster lost.
-    pub(super) async fn may_be_founded(&self, scope: &Role) -> Result<(), ApiError> {
+    pub(super) async fn ensure_can_found(&self, scope: &Role) -> Result<(), ApiError> {
         let refused = |object: Option<String>, message: String, next: &str| {
             Err(error(409, codes::ELECTORATE_EXISTS, object, message, next))
         };
@@ -27,7 +27,7 @@ impl MemberFleet {
             leads.any(|view| !self.trust().is_member_revoked(view.identity.id))
         });
         let name = cluster.clone();
-        if has_lead || self.look_at_home(move |home| home.is_founded(&name)).await? {
+        if has_lead || self.read_home(move |home| home.is_founded(&name)).await? {
             let message = format!("cluster {cluster} has had a lead, so it has an electorate");
             let next = format!(
                 "make the token without --founds: its bearer is asked to vote where a voter is missing; if all its machines \
@@ -62,7 +62,7 @@ impl MemberFleet {
         let Some(link) = link else { return unreachable(format!("node {name} is not connected")) };
         match inspect(&link, &InspectRequest::ReplaceElectorate { version, term }).await {
             Ok(_) => {
-                self.member.events.tell(Note {
+                self.member.events.record(NewEvent {
                     kind: EventType::Warning,
                     reason: "ElectorateReplaced",
                     object_kind: "Cluster",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use codeco_placement::ledger::Upkeep;
+use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView, ErrorBody,
     ErrorCode, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView,
@@ -17,15 +17,15 @@ use codeco_protocol::ids::{
 use codeco_transport::identity::{Invitation, Registrar};
 
 use super::certs::CertAuthority;
-use super::places::{cluster_views, node_view, ordered};
+use super::node_views::{cluster_views, cordon_condition, node_view};
 use super::views::{AppSnapshot, Copies, app_view, replica_views, snapshot};
-use crate::acm::api::{BrakeView, FaultWish, RebalanceView};
+use crate::acm::api::{BrakeView, FaultSpec, RebalanceView};
 use crate::acm::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use crate::acm::home::HomeRef;
 use crate::clock::{boot_now, wall_now};
 use crate::fabric::{InspectRequest, inspect};
-use crate::mdm::selected;
-use crate::process::{Faults, Member, Reach};
+use crate::mdm::is_selected;
+use crate::process::{Faults, Member, RelayStatus};
 use crate::swm::actor::ask;
 
 /// Maximum lifetime of a join token, in seconds.
@@ -52,14 +52,19 @@ pub(super) fn error(
     message: String,
     next: &str,
 ) -> ApiError {
-    let body =
-        ErrorBody { code: code.word().into(), message, object, next: Some(next.into()), details: Vec::new() };
+    let body = ErrorBody {
+        code: code.as_str().into(),
+        message,
+        object,
+        next: Some(next.into()),
+        details: Vec::new(),
+    };
     ApiError { status, body }
 }
 
 impl MemberFleet {
     pub(super) async fn apps_now(&self) -> Result<Vec<AppSnapshot>, ApiError> {
-        self.look_at_home(snapshot).await
+        self.read_home(snapshot).await
     }
 
     pub(super) fn nodes_now(&self, filter: &Filter) -> Vec<NodeView> {
@@ -135,12 +140,12 @@ impl MemberFleet {
 
 pub(super) fn matches(filter: &Filter, snapshot: &AppSnapshot) -> bool {
     let context = &snapshot.app.spec.context;
-    filter.names(&context.namespace, &context.name)
+    filter.includes_app(&context.namespace, &context.name)
 }
 
 /// Returns `true` if a decision matches the filter. A node's decision concerns its own cluster; a home's
 /// concerns every cluster that it considered.
-fn wanted(filter: &Filter, decision: &DecisionView) -> bool {
+fn decision_matches(filter: &Filter, decision: &DecisionView) -> bool {
     let of_namespace = filter.namespace.as_ref().is_none_or(|namespace| decision.namespace == *namespace);
     let replica = filter.replica.as_ref().is_none_or(|replica| {
         let short = format!("{}-{}", decision.service, decision.index);
@@ -153,7 +158,7 @@ fn wanted(filter: &Filter, decision: &DecisionView) -> bool {
     of_namespace && replica && cluster && filter.since.is_none_or(|since| decision.at.0 >= since)
 }
 
-fn newest<T>(items: &mut Vec<T>, limit: Option<u32>, newest_last: bool) {
+fn keep_newest<T>(items: &mut Vec<T>, limit: Option<u32>, newest_last: bool) {
     let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
     if newest_last && items.len() > limit {
         items.drain(..items.len() - limit);
@@ -162,7 +167,7 @@ fn newest<T>(items: &mut Vec<T>, limit: Option<u32>, newest_last: bool) {
     }
 }
 
-fn warned<T>(kind: &str, items: Vec<T>, warnings: Vec<String>) -> List<T> {
+fn list_with_warnings<T>(kind: &str, items: Vec<T>, warnings: Vec<String>) -> List<T> {
     List { warnings, ..List::new(kind, items) }
 }
 
@@ -176,11 +181,11 @@ impl Fleet for MemberFleet {
             .filter(|snapshot| matches(&filter, snapshot))
             .map(|snapshot| app_view(snapshot, &replica_views(snapshot, &copies), &copies))
             .map(|mut view| {
-                view.conditions.extend(self.member.doubles.condition(&view.namespace, &view.name));
+                view.conditions.extend(self.member.duplicates.condition(&view.namespace, &view.name));
                 view
             })
             .collect();
-        Ok(warned("App", views, warnings))
+        Ok(list_with_warnings("App", views, warnings))
     }
 
     async fn manifests(&self, filter: Filter) -> Result<List<serde_json::Value>, ApiError> {
@@ -188,7 +193,7 @@ impl Fleet for MemberFleet {
         let wanted = apps.iter().filter(|snapshot| matches(&filter, snapshot) && !snapshot.app.deleting);
         let manifests =
             wanted.filter_map(|snapshot| serde_json::from_str(&snapshot.app.spec.manifest_json).ok());
-        Ok(warned("Manifest", manifests.collect(), warnings))
+        Ok(list_with_warnings("Manifest", manifests.collect(), warnings))
     }
 
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError> {
@@ -207,13 +212,13 @@ impl Fleet for MemberFleet {
         Ok(plans)
     }
 
-    async fn node_upkeep(
+    async fn node_maintenance(
         &self,
         cluster: ClusterName,
         node: NodeName,
-        upkeep: Upkeep,
+        upkeep: Maintenance,
     ) -> Result<(), ApiError> {
-        self.set_upkeep(&cluster, &node, upkeep).await
+        self.set_maintenance(&cluster, &node, upkeep).await
     }
 
     async fn cluster_drain(&self, cluster: ClusterName, drained: bool) -> Result<(), ApiError> {
@@ -234,7 +239,7 @@ impl Fleet for MemberFleet {
         moves: u32,
         apply: bool,
     ) -> Result<RebalanceView, ApiError> {
-        self.better_places(cluster, moves, apply).await
+        self.rebalance_cluster(cluster, moves, apply).await
     }
 
     async fn replace_electorate(&self, cluster: ClusterName, with: NodeName) -> Result<(), ApiError> {
@@ -247,7 +252,7 @@ impl Fleet for MemberFleet {
 
     async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
         let object = format!("app/{name}");
-        self.is_ours(&namespace, &name).await?;
+        self.ensure_owned(&namespace, &name).await?;
         let deleted = ask(&self.home, move |home, now, out| home.delete(now, &namespace, &name, out)).await;
         match deleted {
             Ok(Ok(_)) => Ok(()),
@@ -293,8 +298,8 @@ impl Fleet for MemberFleet {
         }
         rows.retain(|row| filter.cluster.is_none() || row.cluster == filter.cluster);
         rows.retain(|row| filter.node.is_none() || row.node == filter.node);
-        newest(&mut rows, filter.limit, false);
-        Ok(warned("Replica", rows, warnings))
+        keep_newest(&mut rows, filter.limit, false);
+        Ok(list_with_warnings("Replica", rows, warnings))
     }
 
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError> {
@@ -302,9 +307,9 @@ impl Fleet for MemberFleet {
         if let Some(text) = &filter.selector {
             let selector: Selector =
                 text.parse().map_err(|e: SelectorError| ApiError::invalid(e.to_string()))?;
-            nodes.retain(|node| selected(node, &selector));
+            nodes.retain(|node| is_selected(node, &selector));
         }
-        newest(&mut nodes, filter.limit, false);
+        keep_newest(&mut nodes, filter.limit, false);
         Ok(List::new("Node", nodes))
     }
 
@@ -313,16 +318,20 @@ impl Fleet for MemberFleet {
         let mut clusters = cluster_views(&self.member.commons, &nodes, boot_now());
         clusters.retain(|cluster| filter.cluster.as_ref().is_none_or(|name| cluster.name == *name));
         let drained =
-            self.look_at_home(|home| home.drained().cloned().collect::<Vec<_>>()).await.unwrap_or_default();
+            self.read_home(|home| home.drained().cloned().collect::<Vec<_>>()).await.unwrap_or_default();
         for cluster in clusters.iter_mut().filter(|cluster| drained.contains(&cluster.name)) {
-            cluster.conditions.push(ordered("Draining", &format!("cluster/{}", cluster.name), wall_now()));
+            cluster.conditions.push(cordon_condition(
+                "Draining",
+                &format!("cluster/{}", cluster.name),
+                wall_now(),
+            ));
         }
         Ok(List::new("Cluster", clusters))
     }
 
     async fn events(&self, filter: Filter) -> Result<List<EventView>, ApiError> {
         let (mut events, warnings) = self.ask_nodes::<EventView>(&filter, InspectRequest::Events).await;
-        events.extend(self.told_here(&filter, self.member.events.list()));
+        events.extend(self.local_items(&filter, self.member.events.list()));
         if let Some(app) = &filter.app {
             let of_replicas = format!("{app}/");
             events.retain(|event| {
@@ -336,8 +345,8 @@ impl Fleet for MemberFleet {
             }
         }
         events.sort_by_key(|event| event.at);
-        newest(&mut events, filter.limit, true);
-        Ok(warned("Event", events, warnings))
+        keep_newest(&mut events, filter.limit, true);
+        Ok(list_with_warnings("Event", events, warnings))
     }
 
     async fn decisions(&self, filter: Filter) -> Result<List<DecisionView>, ApiError> {
@@ -351,20 +360,20 @@ impl Fleet for MemberFleet {
         };
         let request = InspectRequest::Decisions(app.clone());
         let (mut decisions, mut warnings) = self.ask_nodes::<DecisionView>(&filter, request).await;
-        warnings.extend(Reach::of(&self.member).alone());
-        decisions.extend(self.told_here(&filter, self.member.decisions.list(app.as_ref())));
-        decisions.retain(|decision| wanted(&filter, decision));
+        warnings.extend(RelayStatus::of(&self.member).isolation_warning());
+        decisions.extend(self.local_items(&filter, self.member.decisions.list(app.as_ref())));
+        decisions.retain(|decision| decision_matches(&filter, decision));
         decisions.sort_by_key(|decision| std::cmp::Reverse(decision.at));
-        newest(&mut decisions, filter.limit, false);
-        Ok(warned("Decision", decisions, warnings))
+        keep_newest(&mut decisions, filter.limit, false);
+        Ok(list_with_warnings("Decision", decisions, warnings))
     }
 
     async fn actors(&self, filter: Filter) -> Result<List<ActorView>, ApiError> {
         let (nodes, warnings) = self.ask_nodes::<ActorView>(&filter, InspectRequest::Actors).await;
         let mut actors = Vec::new();
-        actors.extend(self.told_here(&filter, self.member.actor_views()));
+        actors.extend(self.local_items(&filter, self.member.actor_views()));
         actors.extend(nodes);
-        Ok(warned("Actor", actors, warnings))
+        Ok(list_with_warnings("Actor", actors, warnings))
     }
 
     async fn models(&self, filter: Filter) -> Result<List<ModelView>, ApiError> {
@@ -375,7 +384,7 @@ impl Fleet for MemberFleet {
 
     async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError> {
         let (shadows, warnings) = self.ask_leads(&filter, &InspectRequest::Shadow).await;
-        Ok(warned("Shadow", shadows, warnings))
+        Ok(list_with_warnings("Shadow", shadows, warnings))
     }
 
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError> {
@@ -408,7 +417,7 @@ impl Fleet for MemberFleet {
         name: AppName,
         service: Option<ServiceName>,
     ) -> Result<Applied, ApiError> {
-        self.renew(namespace, name, service).await
+        self.restart_app(namespace, name, service).await
     }
 
     async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {
@@ -432,7 +441,7 @@ impl Fleet for MemberFleet {
             ));
         }
         if invitation.founds {
-            self.may_be_founded(&scope).await?;
+            self.ensure_can_found(&scope).await?;
         }
         let Some(registrar) = self.registrar.clone() else {
             let message = format!("{} is a node: only hubs make join tokens", self.member.name);
@@ -479,15 +488,15 @@ impl Fleet for MemberFleet {
 
     async fn links(&self, filter: Filter) -> Result<List<LinkView>, ApiError> {
         let (mut links, warnings) = self.links_now(&filter).await;
-        newest(&mut links, filter.limit, false);
-        Ok(warned("Link", links, warnings))
+        keep_newest(&mut links, filter.limit, false);
+        Ok(list_with_warnings("Link", links, warnings))
     }
 
     async fn doctor(&self, filter: Filter) -> Result<DoctorView, ApiError> {
         Ok(self.doctor_now(&filter).await)
     }
 
-    async fn fault(&self, member: String, fault: FaultWish) -> Result<(), ApiError> {
+    async fn fault(&self, member: String, fault: FaultSpec) -> Result<(), ApiError> {
         self.inject(member, fault).await
     }
 

@@ -7,19 +7,19 @@ use codeco_protocol::api::codes;
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
 
 use super::fleet::{MemberFleet, error, matches};
-use super::naming::called;
+use super::naming::display_name;
 use crate::acm::fleet::{ApiError, Filter};
 use crate::swm::actor::ask;
 
 /// Maximum wait for a home to settle the ownership of a name: slightly longer than its inquiry takes.
-const VERDICT_WAIT: Duration = Duration::from_micros(INQUIRY_MAX.0 + 2_000_000);
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const OWNERSHIP_WAIT: Duration = Duration::from_micros(INQUIRY_MAX.0 + 2_000_000);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl MemberFleet {
     /// Fails if this member is not the home of the name and another member is, or was until it vanished.
-    pub(super) async fn is_ours(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
+    pub(super) async fn ensure_owned(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
         let (own, began) = (self.member.commons.own.id, Instant::now());
-        let heard: Vec<_> = self.member.commons.with_views(|views| {
+        let claims: Vec<_> = self.member.commons.with_views(|views| {
             let facts = views.iter().flat_map(|view| view.apps().map(move |app| (view.identity.id, app)));
             let named = facts.filter(|(_, app)| app.namespace == *namespace && app.name == *name);
             // A keeper's claim is used only if there is no view of the home: the backup may have outlived a
@@ -30,9 +30,9 @@ impl MemberFleet {
             counts.map(|(_, app)| (app.uid, app.epoch)).collect()
         });
         loop {
-            let (of, called, heard) = (namespace.clone(), name.clone(), heard.clone());
-            let look = move |home: &Home| match home.find(&of, &called) {
-                Some((_, app)) => (app.is_in_doubt(), None),
+            let (of, called, heard) = (namespace.clone(), name.clone(), claims.clone());
+            let check = move |home: &Home| match home.find(&of, &called) {
+                Some((_, app)) => (app.is_awaiting_keepers(), None),
                 None => {
                     let forgotten = heard.iter().any(|(uid, epoch)| home.has_forgotten(*uid, *epoch));
                     let others =
@@ -40,9 +40,9 @@ impl MemberFleet {
                     (forgotten, others.map(|(_, epoch)| *epoch).max())
                 }
             };
-            match self.look_at_home(look).await? {
-                (_, Some(epoch)) => return Err(self.elsewhere(namespace, name, epoch.owner)),
-                (true, None) if began.elapsed() < VERDICT_WAIT => tokio::time::sleep(LOOK_PAUSE).await,
+            match self.read_home(check).await? {
+                (_, Some(epoch)) => return Err(self.other_home_error(namespace, name, epoch.owner)),
+                (true, None) if began.elapsed() < OWNERSHIP_WAIT => tokio::time::sleep(POLL_INTERVAL).await,
                 _ => return Ok(()),
             }
         }
@@ -50,24 +50,21 @@ impl MemberFleet {
 
     /// Fails if a newly created application loses its name to one that another home accepted slightly
     /// earlier.
-    pub(super) async fn keeps_its_name(
+    pub(super) async fn ensure_name_kept(
         &self,
         uid: AppUid,
         namespace: &Namespace,
         name: &AppName,
     ) -> Result<(), ApiError> {
-        let Ok(Some(rival)) = self.look_at_home(move |home| home.earlier_home(uid)).await else {
+        let Ok(Some(rival)) = self.read_home(move |home| home.earlier_home(uid)).await else {
             return Ok(());
         };
         let began = Instant::now();
-        while began.elapsed() < VERDICT_WAIT {
-            if !self
-                .look_at_home(move |home| home.apps().any(|(own, app)| own == uid && !app.deleting))
-                .await?
-            {
-                return Err(self.elsewhere(namespace, name, rival));
+        while began.elapsed() < OWNERSHIP_WAIT {
+            if !self.read_home(move |home| home.apps().any(|(own, app)| own == uid && !app.deleting)).await? {
+                return Err(self.other_home_error(namespace, name, rival));
             }
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -110,9 +107,9 @@ impl MemberFleet {
         taken.map_err(|e| unavailable(&e))?.map_err(|why| refused(&why.to_string(), next))
     }
 
-    fn elsewhere(&self, namespace: &Namespace, name: &AppName, home: MemberId) -> ApiError {
+    fn other_home_error(&self, namespace: &Namespace, name: &AppName, home: MemberId) -> ApiError {
         let view = self.member.commons.view(home);
-        let at = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), called);
+        let at = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), display_name);
         let api = view
             .and_then(|view| view.api())
             .map_or_else(String::new, |api| format!(", whose API is at https://{api}"));
@@ -124,11 +121,11 @@ impl MemberFleet {
         error(409, codes::APP_ELSEWHERE, Some(format!("app/{name}")), message, &next)
     }
 
-    pub(super) async fn look_at_home<T: Send + 'static>(
+    pub(super) async fn read_home<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Home) -> T + Send + 'static,
+        read: impl FnOnce(&Home) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        ask(&self.home, |home, _, _| look(home)).await.map_err(|e| unavailable(&e))
+        ask(&self.home, |home, _, _| read(home)).await.map_err(|e| unavailable(&e))
     }
 }
 

@@ -9,7 +9,7 @@ use codeco_placement::spec::demands_of;
 use codeco_protocol::api::{
     CodecoApp, IntentView, ResolvedApp, ResolvedService, ignored_by_processes, needs_kubernetes,
 };
-use codeco_protocol::demands::{Apart, Level};
+use codeco_protocol::demands::{Level, SpreadPreference};
 use codeco_protocol::workload::PartitionPolicy;
 
 /// Maximum number of fields in one warning.
@@ -52,9 +52,11 @@ fn of_app(resolved: &ResolvedApp) -> Vec<IntentView> {
             "appFailureTolerance",
             &resolved.failure_tolerance,
             match demands.apart {
-                Apart::Profile => "copies are kept apart as the profile weighs it",
-                Apart::Nodes => "keeping copies apart among nodes outweighs everything else",
-                Apart::Clusters => "keeping copies apart among clusters and nodes outweighs everything else",
+                SpreadPreference::Profile => "copies are kept apart as the profile weighs it",
+                SpreadPreference::Nodes => "keeping copies apart among nodes outweighs everything else",
+                SpreadPreference::Clusters => {
+                    "keeping copies apart among clusters and nodes outweighs everything else"
+                }
             },
         ),
         match resolved.energy_limit_percent {
@@ -128,7 +130,7 @@ pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<Str
 }
 
 /// Returns a warning for each service with fields that the runtime `process` does not support.
-pub(super) fn beyond_processes(resolved: &ResolvedApp, limits: bool) -> Vec<String> {
+pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, limits: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     for service in &resolved.services {
         let pod = serde_json::from_str(&service.workload.pod_spec_json).unwrap_or_default();

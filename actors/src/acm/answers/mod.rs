@@ -18,26 +18,26 @@
 //! | `naming` | names that are unique in the whole fleet |
 
 mod applying;
-mod asking;
 mod brakes;
 mod certs;
+mod diagnostics;
 mod electorates;
+mod fan_out;
 mod fleet;
-mod forgetting;
 mod homes;
 mod intents;
-mod looking;
 mod naming;
-mod places;
+mod node_views;
 mod planning;
 mod rebalancing;
+mod removal;
 mod replicas;
 mod stuck;
 mod versions;
 mod views;
 
-pub use certs::{CertAuthority, Certified, Handover, Standing, standings};
+pub use certs::{CertAuthority, CertifiedMember, Handover, TrustStatus, trust_statuses};
 pub use fleet::MemberFleet;
-pub(super) use naming::called;
+pub(super) use naming::display_name;
 pub use views::ASKING_FOR_BIDS;
-pub(super) use views::blind;
+pub(super) use views::tracking_failure;

@@ -6,31 +6,31 @@ use codeco_protocol::api::{ActorView, DecisionLevel, DecisionView, EventView, Li
 use codeco_protocol::ids::ClusterName;
 
 /// Returns the display name of a member: `CLUSTER/NODE`, or the name of a hub.
-pub(in crate::acm) fn called(view: &View) -> String {
+pub(in crate::acm) fn display_name(view: &View) -> String {
     let name = view.member().map_or("", |member| &member.name);
     view.identity.cluster().map_or_else(|| name.to_owned(), |cluster| format!("{cluster}/{name}"))
 }
 
 /// An item in a node's answer whose short names can be made fleet-wide.
-pub(super) trait Told {
+pub(super) trait QualifyNames {
     /// Qualifies the names in this item, which `node` of `cluster` reported.
-    fn told_by(&mut self, cluster: &ClusterName, node: &str);
+    fn qualify_names(&mut self, cluster: &ClusterName, node: &str);
 }
 
-impl Told for ActorView {
-    fn told_by(&mut self, cluster: &ClusterName, node: &str) {
+impl QualifyNames for ActorView {
+    fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
         self.member = format!("{cluster}/{node}");
     }
 }
 
-impl Told for LinkView {
-    fn told_by(&mut self, cluster: &ClusterName, node: &str) {
+impl QualifyNames for LinkView {
+    fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
         self.from = format!("{cluster}/{node}");
     }
 }
 
-impl Told for EventView {
-    fn told_by(&mut self, cluster: &ClusterName, node: &str) {
+impl QualifyNames for EventView {
+    fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
         self.member = format!("{cluster}/{node}");
         if self.object.kind == "Node" {
             qualify(&mut self.object.name, cluster);
@@ -38,8 +38,8 @@ impl Told for EventView {
     }
 }
 
-impl Told for DecisionView {
-    fn told_by(&mut self, cluster: &ClusterName, _: &str) {
+impl QualifyNames for DecisionView {
+    fn qualify_names(&mut self, cluster: &ClusterName, _: &str) {
         if self.level != DecisionLevel::Node {
             return;
         }
@@ -87,7 +87,7 @@ mod tests {
             ("Cluster", "edge-1", "edge-1"),
         ] {
             let mut told = event(kind, name);
-            told.told_by(&cluster, "node-1");
+            told.qualify_names(&cluster, "node-1");
             assert_eq!((told.object.name.as_str(), told.member.as_str()), (expected, "edge-1/node-1"));
         }
     }

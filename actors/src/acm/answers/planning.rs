@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
-use codeco_placement::home::{ApplyError, Plan, PlanAction, Planned};
-use codeco_placement::ledger::Upkeep;
+use codeco_placement::home::{ApplyError, Plan, PlanAction, PlanEntry};
+use codeco_placement::ledger::Maintenance;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{
     CodecoApp, EventType, PlanView, PlannedAction, PlannedReplica, codes, differences,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
-use super::applying::not_taken;
+use super::applying::apply_error;
 use super::fleet::{MemberFleet, error};
 use crate::acm::fleet::{ApiError, Filter};
-use crate::evidence::{Note, decision_view};
+use crate::evidence::{NewEvent, decision_view};
 use crate::fabric::InspectRequest;
 use crate::swm::actor::ask;
 
 /// Interval between polls for a finished plan.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum duration of a plan.
 const PLAN_DEADLINE: Duration = Duration::from_secs(3);
 
@@ -34,11 +34,11 @@ impl MemberFleet {
             error(503, codes::HOME_UNAVAILABLE, object.clone(), message, "plan again; nothing was changed")
         };
         // An application that an apply would refuse is not planned either.
-        self.is_ours(&namespace, &name).await?;
+        self.ensure_owned(&namespace, &name).await?;
         let (nodes, next) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());
         let (known, manifest, begun) = ask(&self.home, move |home, now, out| {
-            nodes.into_iter().for_each(|nodes| home.see_nodes(nodes));
+            nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
             let known = home.find(&spec.context.namespace, &spec.context.name);
             let manifest = known.map(|(_, app)| app.spec.manifest_json.clone());
             match known.map(|(_, app)| (app.generation, app.deleting)) {
@@ -49,7 +49,7 @@ impl MemberFleet {
         .await
         .map_err(|e| unavailable(e.to_string()))?;
         if known.is_some_and(|(_, deleting)| deleting) {
-            return Err(not_taken(&name, &ApplyError::Deleting { namespace, name: name.clone() }));
+            return Err(apply_error(&name, &ApplyError::Deleting { namespace, name: name.clone() }));
         }
         let request = begun.ok_or_else(|| unavailable("too many plans are under way".into()))?;
         let began = std::time::Instant::now();
@@ -60,7 +60,7 @@ impl MemberFleet {
                 None if began.elapsed() > PLAN_DEADLINE => {
                     return Err(unavailable("no answer in time".into()));
                 }
-                None => tokio::time::sleep(LOOK).await,
+                None => tokio::time::sleep(POLL_INTERVAL).await,
             }
         };
         let Plan { generation, replicas, silent } = plan;
@@ -73,24 +73,24 @@ impl MemberFleet {
     }
 
     /// Returns a warning for each service of `app` that no node can take. Empty if no plan can be made now.
-    pub(super) async fn infeasible(&self, app: &CodecoApp) -> Vec<String> {
+    pub(super) async fn infeasibility_warnings(&self, app: &CodecoApp) -> Vec<String> {
         let Ok(plan) = self.plan_one(app).await else { return Vec::new() };
-        let mut told: Vec<String> = Vec::new();
+        let mut warnings: Vec<String> = Vec::new();
         for replica in plan.replicas.iter().filter(|r| r.action == PlannedAction::Wait) {
             let sentence =
                 format!("service {}: no node can take it now: {}", replica.service, replica.reason);
-            if !told.contains(&sentence) {
-                told.push(sentence);
+            if !warnings.contains(&sentence) {
+                warnings.push(sentence);
             }
         }
-        told
+        warnings
     }
 
-    pub(super) async fn set_upkeep(
+    pub(super) async fn set_maintenance(
         &self,
         cluster: &ClusterName,
         node: &NodeName,
-        upkeep: Upkeep,
+        upkeep: Maintenance,
     ) -> Result<(), ApiError> {
         let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
         let unreachable = |why: String| {
@@ -103,7 +103,7 @@ impl MemberFleet {
                 next,
             )
         };
-        let answer = self.inspect_node(id, InspectRequest::Upkeep(upkeep)).await;
+        let answer = self.inspect_node(id, InspectRequest::Maintenance(upkeep)).await;
         answer.map(|_| ()).map_err(|e| unreachable(e.to_string()))
     }
 
@@ -114,7 +114,7 @@ impl MemberFleet {
                 let message = format!("it is not known whether cluster {cluster} counts as lost: {e}");
                 error(503, codes::HOME_UNAVAILABLE, object, message, "ask again: twice changes nothing")
             })?;
-        self.member.events.tell(Note {
+        self.member.events.record(NewEvent {
             kind: EventType::Warning,
             reason: "ClusterDeclaredLost",
             object_kind: "Cluster",
@@ -157,7 +157,7 @@ impl MemberFleet {
     }
 }
 
-fn planned_view(planned: Planned) -> PlannedReplica {
+fn planned_view(planned: PlanEntry) -> PlannedReplica {
     let (cluster, node) = planned.to.map_or((None, None), |(cluster, node)| (Some(cluster), node));
     let (from_cluster, from_node) =
         planned.from.map_or((None, None), |(cluster, node)| (Some(cluster), node));

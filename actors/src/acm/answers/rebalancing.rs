@@ -10,7 +10,7 @@ use crate::acm::fleet::ApiError;
 use crate::fabric::{InspectError, InspectRequest};
 
 impl MemberFleet {
-    pub(super) async fn better_places(
+    pub(super) async fn rebalance_cluster(
         &self,
         cluster: ClusterName,
         moves: u32,

@@ -10,7 +10,7 @@ use crate::acm::fleet::{Filter, Fleet as _};
 impl MemberFleet {
     /// Returns a finding for each cluster, node and application that matches the filter and needs an
     /// operator.
-    pub(super) async fn stuck(&self, filter: &Filter) -> Vec<CheckView> {
+    pub(super) async fn stuck_findings(&self, filter: &Filter) -> Vec<CheckView> {
         let nodes = self.nodes_now(filter);
         let mut checks: Vec<CheckView> = nodes.iter().filter_map(of_node).collect();
         if filter.node.is_some() {
@@ -30,7 +30,7 @@ fn finding(object: String, check: &str, verdict: Verdict, found: String, next: S
     CheckView { member: object, ..CheckView::new(check, verdict, "looked at its status", found).next(next) }
 }
 
-fn upkeep(conditions: &[Condition], place: String) -> Option<CheckView> {
+fn maintenance_finding(conditions: &[Condition], place: String) -> Option<CheckView> {
     let order =
         conditions.iter().find(|condition| matches!(condition.kind.as_str(), "Cordoned" | "Draining"))?;
     let next = format!("when it is to take work again: `codeco uncordon {place}`");
@@ -38,7 +38,7 @@ fn upkeep(conditions: &[Condition], place: String) -> Option<CheckView> {
 }
 
 fn of_node(node: &NodeView) -> Option<CheckView> {
-    upkeep(&node.conditions, format!("{}/{}", node.cluster, node.name))
+    maintenance_finding(&node.conditions, format!("{}/{}", node.cluster, node.name))
 }
 
 fn of_cluster(cluster: &ClusterView) -> Option<CheckView> {
@@ -46,7 +46,9 @@ fn of_cluster(cluster: &ClusterView) -> Option<CheckView> {
     let replace =
         format!("if most of its voters are gone for good: `codeco electorate replace {name} --with NODE`");
     let (found, next) = match (cluster.status, cluster.term) {
-        (ClusterStatus::Ready | ClusterStatus::Degraded, _) => return upkeep(&cluster.conditions, place),
+        (ClusterStatus::Ready | ClusterStatus::Degraded, _) => {
+            return maintenance_finding(&cluster.conditions, place);
+        }
         (_, 0) => (
             "no lead has been heard: nothing is placed there",
             format!(

@@ -3,7 +3,7 @@
 use codeco_protocol::api::{List, RevisionView, codes};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
-use super::applying::not_taken;
+use super::applying::apply_error;
 use super::fleet::{MemberFleet, error};
 use crate::acm::fleet::{ApiError, Applied};
 use crate::clock::wall_now;
@@ -20,9 +20,9 @@ impl MemberFleet {
         namespace: Namespace,
         name: AppName,
     ) -> Result<List<RevisionView>, ApiError> {
-        self.is_ours(&namespace, &name).await?;
+        self.ensure_owned(&namespace, &name).await?;
         let unknown = not_found(&name, &format!("app {namespace}/{name}"));
-        let found = self.look_at_home(move |home| {
+        let found = self.read_home(move |home| {
             let (uid, _) = home.find(&namespace, &name)?;
             Some(home.versions(uid).map(|(generation, text)| (generation, text.to_vec())).collect::<Vec<_>>())
         });
@@ -32,13 +32,13 @@ impl MemberFleet {
         Ok(List::new("Revision", found.await?.ok_or(unknown)?.into_iter().filter_map(view).collect()))
     }
 
-    pub(super) async fn renew(
+    pub(super) async fn restart_app(
         &self,
         namespace: Namespace,
         name: AppName,
         service: Option<ServiceName>,
     ) -> Result<Applied, ApiError> {
-        self.is_ours(&namespace, &name).await?;
+        self.ensure_owned(&namespace, &name).await?;
         let key = (namespace.clone(), name.clone());
         let applied = ask(&self.home, move |home, now, out| {
             let (namespace, name) = key;
@@ -55,7 +55,7 @@ impl MemberFleet {
                 None => all,
             };
             home.apply_renewing(now, wall_now(), app.spec.clone(), &renew, out)
-                .map_err(|why| not_taken(&name, &why))
+                .map_err(|why| apply_error(&name, &why))
         });
         let applied = applied.await.map_err(|e| {
             let message = format!("it is not known whether {name} is restarted: {e}");
@@ -67,7 +67,7 @@ impl MemberFleet {
                 "`codeco get apps -o wide` shows its generation",
             )
         })??;
-        let durable_on = self.wait_for_second(applied.uid).await;
+        let durable_on = self.wait_for_backup(applied.uid).await;
         Ok(Applied {
             namespace,
             name,

@@ -13,10 +13,10 @@ use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::units::{BootTime, MicroJoules, WallTime};
 
-use super::places::liveness;
+use super::node_views::liveness;
 use crate::clock::wall_now;
 use crate::evidence::profile_of;
-use crate::fabric::Commons;
+use crate::fabric::SharedState;
 
 /// Status message of a replica for which no cluster has bid yet.
 pub const ASKING_FOR_BIDS: &str = "asking clusters for bids";
@@ -54,7 +54,7 @@ struct Copy {
     node: Option<NodeName>,
     liveness: Liveness,
     /// Set if the node is reachable but cannot track the state of its copies: the reason.
-    blind: Option<String>,
+    tracking_failure: Option<String>,
     age_ms: u64,
 }
 
@@ -68,7 +68,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn of(commons: &Commons, now: BootTime) -> Self {
+    pub(super) fn of(commons: &SharedState, now: BootTime) -> Self {
         let mut copies: BTreeMap<ReplicaId, Vec<Copy>> = BTreeMap::new();
         let mut energy: BTreeMap<(AppUid, EnergySource), MicroJoules> = BTreeMap::new();
         let mut unmetered: BTreeMap<AppUid, BTreeSet<String>> = BTreeMap::new();
@@ -83,7 +83,7 @@ impl Copies {
                 let node =
                     || format!("{cluster}/{}", view.member().map_or("?", |member| member.name.as_str()));
                 let liveness = liveness(commons, view).unwrap_or(Liveness::Dead);
-                let blind = view.member().and_then(|member| blind(member.not_ready.as_deref()?));
+                let blind = view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?));
                 for fact in view.replicas() {
                     if metered.iter().all(|app| app.app != fact.replica.app) {
                         unmetered.entry(fact.replica.app).or_default().insert(node());
@@ -93,7 +93,7 @@ impl Copies {
                         cluster: cluster.clone(),
                         node: view.member().and_then(|member| NodeName::new(member.name.clone()).ok()),
                         liveness,
-                        blind: blind.clone(),
+                        tracking_failure: blind.clone(),
                         age_ms: view.age(now).0 / 1_000,
                     });
                 }
@@ -125,7 +125,8 @@ impl Copies {
     }
 }
 
-/// The rows of an application's replicas: one for each wanted or held replica, and one for every further copy.
+/// The rows of an application's replicas: one for each wanted or held replica, and one for every further
+/// copy.
 pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<ReplicaView> {
     let mut rows = Vec::new();
     for ((service, index), replica) in &snapshot.app.replicas {
@@ -141,7 +142,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             .find(|copy| accepted.is_some_and(|(.., token)| copy.fact.token == *token))
             .or_else(|| list.first());
         let mut row = main_row(snapshot, service, *index, replica, main);
-        note_end(&snapshot.app, replica, main.is_some(), &mut row);
+        mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
         rows.push(row);
         for copy in list.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token)) {
             let mut row = copy_row(snapshot, service, *index, copy);
@@ -160,7 +161,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
 
 /// Marks the row of a finished job, which stays finished whatever happens to its node. A scheduled job shows
 /// its next run.
-fn note_end(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaView) {
+fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaView) {
     let rests =
         replica.mandate.as_ref().is_some_and(|held| held.run == Some(RunPhase::Finished) && !held.recalling);
     let service = app.spec.services.iter().find(|service| service.name == row.service).filter(|_| rests);
@@ -178,7 +179,7 @@ fn note_end(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaV
 
 /// Returns the reason in `not_ready`, if any, that shows that the node has lost its ledger or workloads
 /// actor. The node's last report on its copies is then stale, however fresh its heartbeat.
-pub(in crate::acm) fn blind(not_ready: &str) -> Option<String> {
+pub(in crate::acm) fn tracking_failure(not_ready: &str) -> Option<String> {
     let lost = ["/ledger is given up on", "/workloads is given up on"];
     let of_account = |reason: &&str| lost.iter().any(|end| reason.ends_with(end));
     not_ready.split("; ").find(of_account).map(ToOwned::to_owned)
@@ -285,7 +286,7 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
     row.restarts = state.restarts;
     row.pid = state.pid;
     row.age_ms = copy.age_ms;
-    row.stale = copy.age_ms > STALE_MS || copy.blind.is_some();
+    row.stale = copy.age_ms > STALE_MS || copy.tracking_failure.is_some();
     if copy.fact.since != WallTime(0) {
         row.since = copy.fact.since;
     }
@@ -293,13 +294,13 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
     let silent = matches!(copy.liveness, Liveness::Dead | Liveness::Left) || copy.age_ms > STALE_MS;
     row.phase = match (state.held, state.run) {
         _ if silent => ReplicaPhase::Lost,
-        _ if copy.blind.is_some() => ReplicaPhase::Unknown,
+        _ if copy.tracking_failure.is_some() => ReplicaPhase::Unknown,
         (HeldPhase::Stopping, _) => ReplicaPhase::Stopping,
         (HeldPhase::Reserved, _) => ReplicaPhase::Reserving,
         (HeldPhase::Committed, run) => running(run),
     };
     row.ready = row.phase == ReplicaPhase::Running;
-    if let (false, Some(why)) = (silent, &copy.blind) {
+    if let (false, Some(why)) = (silent, &copy.tracking_failure) {
         row.message = join(&format!("its node cannot tell how it is: {why}"), &row.message);
     }
     if silent {
@@ -322,7 +323,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
     let ready: u32 =
         app.spec.services.iter().map(|service| ready_of(&service.name).min(app.count_wanted(service))).sum();
     let is_done = |row: &&ReplicaView| {
-        row.phase == ReplicaPhase::Finished && !is_copy(row) && app.wants(&row.service, row.index)
+        row.phase == ReplicaPhase::Finished && !is_extra_copy(row) && app.wants(&row.service, row.index)
     };
     let finished = count(rows.iter().filter(is_done));
     let mut clusters: Vec<ClusterName> = rows.iter().filter_map(|row| row.cluster.clone()).collect();
@@ -351,7 +352,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         durable_on: 1 + count(app.keepers()),
         conditions: {
             let mut conditions = conditions(rows, wanted, ready, finished);
-            conditions.extend(changing(app, &snapshot.changes, rows));
+            conditions.extend(progressing_condition(app, &snapshot.changes, rows));
             conditions
         },
         services: app
@@ -386,7 +387,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
     }
 }
 
-fn is_copy(row: &ReplicaView) -> bool {
+fn is_extra_copy(row: &ReplicaView) -> bool {
     row.message.starts_with(FURTHER_COPY) || (row.mandate.is_none() && row.phase != ReplicaPhase::Finished)
 }
 
@@ -396,7 +397,7 @@ pub(super) fn count<T>(items: impl Iterator<Item = T>) -> u32 {
 
 fn phase(app: &App, rows: &[ReplicaView], wanted: u32, ready: u32) -> AppPhase {
     use ReplicaPhase as P;
-    let any = |phases: &[P]| rows.iter().any(|row| !is_copy(row) && phases.contains(&row.phase));
+    let any = |phases: &[P]| rows.iter().any(|row| !is_extra_copy(row) && phases.contains(&row.phase));
     if app.deleting {
         AppPhase::Deleting
     } else if ready >= wanted {
@@ -414,12 +415,17 @@ fn phase(app: &App, rows: &[ReplicaView], wanted: u32, ready: u32) -> AppPhase {
 
 /// Returns the condition `Progressing`: the services being rolled out or drained, and the replicas they wait
 /// for.
-fn changing(app: &App, changes: &[(ServiceName, Progress)], rows: &[ReplicaView]) -> Option<Condition> {
+fn progressing_condition(
+    app: &App,
+    changes: &[(ServiceName, Progress)],
+    rows: &[ReplicaView],
+) -> Option<Condition> {
     let stalled = |service: &ServiceName| {
-        rows.iter()
-            .find(|row| row.service == *service && Some(row.index) == app.stalled(service) && !is_copy(row))
+        rows.iter().find(|row| {
+            row.service == *service && Some(row.index) == app.stalled(service) && !is_extra_copy(row)
+        })
     };
-    let told: Vec<String> = changes
+    let messages: Vec<String> = changes
         .iter()
         .filter(|(_, progress)| progress.is_under_way())
         .map(|(service, p)| {
@@ -441,7 +447,7 @@ fn changing(app: &App, changes: &[(ServiceName, Progress)], rows: &[ReplicaView]
             text
         })
         .collect();
-    (!told.is_empty()).then(|| Condition {
+    (!messages.is_empty()).then(|| Condition {
         kind: "Progressing".into(),
         status: ConditionStatus::True,
         reason: if changes.iter().any(|(service, _)| stalled(service).is_some()) {
@@ -450,7 +456,7 @@ fn changing(app: &App, changes: &[(ServiceName, Progress)], rows: &[ReplicaView]
             "Replacing"
         }
         .into(),
-        message: told.join("; "),
+        message: messages.join("; "),
         last_transition_time: rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now),
     })
 }
@@ -477,7 +483,7 @@ fn conditions(rows: &[ReplicaView], wanted: u32, ready: u32, finished: u32) -> V
         last_transition_time: since(&all),
     };
     let wanted = wanted.saturating_sub(finished);
-    let missing = open().find(|row| !row.ready && !is_copy(row));
+    let missing = open().find(|row| !row.ready && !is_extra_copy(row));
     let is_ready = Condition {
         kind: "Ready".into(),
         status: if ready >= wanted { ConditionStatus::True } else { ConditionStatus::False },

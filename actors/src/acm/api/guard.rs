@@ -13,7 +13,7 @@ use codeco_protocol::api::codes;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::refusals::{RefusalReason, Refused};
+use super::refusals::{RefusalReason, RefusalReport};
 use super::requests::MEMBER_HEADER;
 use super::server::Shared;
 use super::tokens::Bearer;
@@ -25,7 +25,8 @@ use crate::acm::fleet::ApiError;
 pub enum ApiRole {
     /// Reads everything except manifests, including logs. No role can read tokens.
     Viewer,
-    /// Also reads manifests, applies and deletes applications, removes nodes that are gone, and releases brakes.
+    /// Also reads manifests, applies and deletes applications, removes nodes that are gone, and releases
+    /// brakes.
     Operator,
     /// Also creates join tokens and injects faults.
     Admin,
@@ -37,7 +38,7 @@ impl ApiRole {
 
     /// Returns the name of the role.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",
             Self::Operator => "operator",
@@ -48,7 +49,7 @@ impl ApiRole {
 
 impl fmt::Display for ApiRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 
@@ -56,7 +57,7 @@ impl FromStr for ApiRole {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let role = Self::ALL.into_iter().find(|role| role.word() == text);
+        let role = Self::ALL.into_iter().find(|role| role.as_str() == text);
         role.ok_or_else(|| format!("{text:?} is no role: expected viewer, operator or admin"))
     }
 }
@@ -87,7 +88,7 @@ pub(super) struct Peer(pub(super) IpAddr);
 
 /// Middleware that checks the request's token and role, and enforces the request timeout.
 pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
-    let route = format!("{} {}", request.method(), cut(request.uri().path()));
+    let route = format!("{} {}", request.method(), truncate_path(request.uri().path()));
     match admit(&shared, &request, &route) {
         Ok(bearer) => tracing::debug!(%route, name = bearer.name, role = %bearer.role, "request"),
         Err(error) => {
@@ -113,7 +114,7 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
 
 fn admit(shared: &Shared, request: &Request, route: &str) -> Result<Bearer, ApiError> {
     let refuse = |reason, bearer: Option<&Bearer>| {
-        shared.refusals.note(Refused {
+        shared.refusals.record(RefusalReport {
             peer: peer_of(request),
             reason,
             role: bearer.map(|bearer| bearer.role),
@@ -159,7 +160,7 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }
 
-fn cut(path: &str) -> String {
+fn truncate_path(path: &str) -> String {
     path.chars().take(120).collect()
 }
 

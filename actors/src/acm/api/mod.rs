@@ -29,12 +29,13 @@ mod tokens;
 
 pub use guard::{ApiRole, needed_role};
 pub use limits::Limits;
-pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, Refusals, Refused};
+pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, RefusalReport, Refusals};
 pub use requests::{
-    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultPeers, FaultRequest, FaultWish,
-    ForgetRequest, Forgotten, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX, MoveView, NewApiToken,
-    PanicRequest, RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX,
-    TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest, UpkeepRequest, UpkeepWish, VersionView,
+    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultPeers, FaultRequest, FaultSpec,
+    ForgetRequest, ForgetResponse, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX, MaintenanceMode,
+    MaintenanceRequest, MoveView, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView, RestartRequest,
+    RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest,
+    VersionView,
 };
 pub use server::{ApiServer, tls_config};
 pub use tokens::{ApiTokens, ApiTokensError, Bearer, TOKENS_MAX, api_tokens};

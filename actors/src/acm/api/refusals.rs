@@ -33,7 +33,7 @@ macro_rules! reasons {
 
             /// Returns a stable name for metrics and logs.
             #[must_use]
-            pub fn word(self) -> &'static str {
+            pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$name => $word,)+
                 }
@@ -65,7 +65,7 @@ reasons! {
 
 /// A report of a refusal, for the log and for an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused {
+pub struct RefusalReport {
     /// Address of the refused client.
     pub peer: IpAddr,
     /// Reason for the refusal.
@@ -84,13 +84,13 @@ pub struct Refused {
 #[derive(Debug)]
 pub struct Refusals {
     counts: Vec<AtomicU64>,
-    reported: Mutex<HashMap<(IpAddr, RefusalReason), Reported>>,
-    queue: mpsc::Sender<Refused>,
+    reported: Mutex<HashMap<(IpAddr, RefusalReason), LastReport>>,
+    queue: mpsc::Sender<RefusalReport>,
 }
 
 #[derive(Debug)]
-struct Reported {
-    first: Refused,
+struct LastReport {
+    first: RefusalReport,
     at: Instant,
     since: u64,
 }
@@ -98,7 +98,7 @@ struct Reported {
 impl Refusals {
     /// Returns zeroed counters and the receiver of reports, which holds at most [`REFUSED_QUEUE_MAX`].
     #[must_use]
-    pub fn new() -> (Self, mpsc::Receiver<Refused>) {
+    pub fn new() -> (Self, mpsc::Receiver<RefusalReport>) {
         let (queue, reports) = mpsc::channel(REFUSED_QUEUE_MAX);
         let counts = RefusalReason::ALL.iter().map(|_| AtomicU64::new(0)).collect();
         (Self { counts, reported: Mutex::default(), queue }, reports)
@@ -112,11 +112,11 @@ impl Refusals {
     }
 
     /// Counts `refused`, and reports it unless the same was reported within a minute.
-    pub(super) fn note(&self, refused: Refused) {
-        self.note_at(refused, Instant::now());
+    pub(super) fn record(&self, refused: RefusalReport) {
+        self.record_at(refused, Instant::now());
     }
 
-    fn note_at(&self, mut refused: Refused, now: Instant) {
+    fn record_at(&self, mut refused: RefusalReport, now: Instant) {
         if let Some(count) = self.counts.get(refused.reason as usize) {
             count.fetch_add(1, Ordering::Relaxed);
         }
@@ -136,20 +136,23 @@ impl Refusals {
             }
         }
         let unreported = refused.unreported;
-        let first = Refused { unreported: 0, ..refused.clone() };
+        let first = RefusalReport { unreported: 0, ..refused.clone() };
         let since = if self.queue.try_send(refused).is_ok() { 0 } else { unreported + 1 };
-        reported.insert(key, Reported { first, at: now, since });
+        reported.insert(key, LastReport { first, at: now, since });
     }
 
     /// Takes the refusals that were counted but not yet reported, each as its first report with the number of
     /// repeats. This lets an event keep its text while its count grows. The next call returns only later
     /// repeats.
     #[must_use]
-    pub fn take_repeats(&self) -> Vec<Refused> {
+    pub fn take_repeats(&self) -> Vec<RefusalReport> {
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         let repeated = reported.values_mut().filter(|known| known.since > 0);
         repeated
-            .map(|known| Refused { unreported: std::mem::take(&mut known.since), ..known.first.clone() })
+            .map(|known| RefusalReport {
+                unreported: std::mem::take(&mut known.since),
+                ..known.first.clone()
+            })
             .collect()
     }
 }
@@ -158,9 +161,9 @@ impl Refusals {
 mod tests {
     use super::*;
 
-    fn refused(last: u8, reason: RefusalReason) -> Refused {
+    fn refused(last: u8, reason: RefusalReason) -> RefusalReport {
         let peer = IpAddr::from([10, 0, 0, last]);
-        Refused { peer, reason, role: None, name: None, route: "GET /".to_owned(), unreported: 0 }
+        RefusalReport { peer, reason, role: None, name: None, route: "GET /".to_owned(), unreported: 0 }
     }
 
     #[test]
@@ -169,16 +172,16 @@ mod tests {
         let start = Instant::now();
         for second in 0..50 {
             let now = start + Duration::from_secs(second);
-            refusals.note_at(refused(1, RefusalReason::NoToken), now);
-            refusals.note_at(refused(1, RefusalReason::BadToken), now);
-            refusals.note_at(refused(2, RefusalReason::NoToken), now);
+            refusals.record_at(refused(1, RefusalReason::NoToken), now);
+            refusals.record_at(refused(1, RefusalReason::BadToken), now);
+            refusals.record_at(refused(2, RefusalReason::NoToken), now);
         }
         let seen: Vec<_> = std::iter::from_fn(|| reports.try_recv().ok()).collect();
         assert_eq!(seen.len(), 3, "{seen:?}");
         let repeats: u64 = refusals.take_repeats().iter().map(|repeat| repeat.unreported).sum();
         assert_eq!((repeats, refusals.take_repeats().len()), (150 - 3, 0));
-        refusals.note_at(refused(1, RefusalReason::NoToken), start + Duration::from_secs(59));
-        refusals.note_at(refused(1, RefusalReason::NoToken), start + Duration::from_secs(61));
+        refusals.record_at(refused(1, RefusalReason::NoToken), start + Duration::from_secs(59));
+        refusals.record_at(refused(1, RefusalReason::NoToken), start + Duration::from_secs(61));
         assert_eq!(reports.try_recv().unwrap().unreported, 1);
         let counts = refusals.counts();
         assert!(counts.contains(&(RefusalReason::NoToken, 102)), "{counts:?}");
@@ -192,7 +195,7 @@ mod tests {
         for n in 0..10_000_u32 {
             let mut refused = refused(0, RefusalReason::Handshake);
             refused.peer = IpAddr::from(n.to_be_bytes());
-            refusals.note_at(refused, now);
+            refusals.record_at(refused, now);
         }
         assert_eq!(refusals.reported.lock().unwrap().len(), REMEMBERED_MAX);
         assert!(refusals.counts().contains(&(RefusalReason::Handshake, 10_000)));

@@ -12,7 +12,7 @@ impl ApiError {
     #[must_use]
     pub(super) fn new(status: StatusCode, code: ErrorCode, message: impl Into<String>) -> Self {
         let body = ErrorBody {
-            code: code.word().to_owned(),
+            code: code.as_str().to_owned(),
             message: message.into(),
             object: None,
             next: None,

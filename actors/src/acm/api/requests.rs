@@ -198,7 +198,7 @@ pub struct ElectorateRequest {
 /// The requested maintenance mode of a node or cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum UpkeepWish {
+pub enum MaintenanceMode {
     /// Accepts new work again.
     Open,
     /// Keeps its copies but accepts no new ones. Nodes only.
@@ -210,9 +210,9 @@ pub enum UpkeepWish {
 /// Request to change the maintenance mode of a node or cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct UpkeepRequest {
+pub struct MaintenanceRequest {
     /// The new mode.
-    pub upkeep: UpkeepWish,
+    pub upkeep: MaintenanceMode,
 }
 
 /// The peers whose traffic with the member a network fault affects.
@@ -230,7 +230,7 @@ pub enum FaultPeers {
 /// A fault to inject. Network faults expire by themselves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
-pub enum FaultWish {
+pub enum FaultSpec {
     /// Drops or delays packets.
     Network {
         /// The affected peers.
@@ -271,7 +271,7 @@ pub struct FaultRequest {
     /// The target: `CLUSTER/NODE`, or the name of a hub.
     pub member: String,
     /// The fault.
-    pub fault: FaultWish,
+    pub fault: FaultSpec,
 }
 
 /// Request to remove a node permanently.
@@ -285,7 +285,7 @@ pub struct ForgetRequest {
 /// Result of removing a node or cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Forgotten {
+pub struct ForgetResponse {
     /// A warning for each member that could not be notified.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

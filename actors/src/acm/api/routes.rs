@@ -8,7 +8,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::{delete, get, post};
 use axum::{Json, Router, middleware};
-use codeco_placement::ledger::Upkeep;
+use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     CaView, CodecoApp, DoctorView, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
     load_manifests,
@@ -20,12 +20,12 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::guard::{guard, peer_of};
-use super::refusals::{RefusalReason, Refused};
+use super::refusals::{RefusalReason, RefusalReport};
 use super::requests::{
-    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest, Forgotten,
-    LostView, MOVES_DEFAULT, MOVES_MAX, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView,
-    RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery, TokenRequest,
-    UpkeepRequest, UpkeepWish, VersionView,
+    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest,
+    ForgetResponse, LostView, MOVES_DEFAULT, MOVES_MAX, MaintenanceMode, MaintenanceRequest, NewApiToken,
+    PanicRequest, RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX,
+    TTL_SECONDS_MIN, TailQuery, TokenRequest, VersionView,
 };
 use super::server::Shared;
 use super::tokens::ApiTokensError;
@@ -42,13 +42,13 @@ const COMMAND_BYTES_MAX: usize = 12 << 10;
 /// Maximum number of characters of a file name that messages repeat.
 const FILE_NAME_MAX: usize = 200;
 
-type Ask = Result<Query<Filter>, axum::extract::rejection::QueryRejection>;
-type Named<T> = Result<Path<T>, axum::extract::rejection::PathRejection>;
+type FilterQuery = Result<Query<Filter>, axum::extract::rejection::QueryRejection>;
+type PathParams<T> = Result<Path<T>, axum::extract::rejection::PathRejection>;
 type Reply<T> = Result<Json<T>, ApiError>;
 
 macro_rules! lists {
     ($router:expr, $($path:literal => $method:ident),+ $(,)?) => {
-        $router$(.route($path, get(|State(shared): State<Arc<Shared>>, ask: Ask| async move {
+        $router$(.route($path, get(|State(shared): State<Arc<Shared>>, ask: FilterQuery| async move {
             let list: List<_> = shared.fleet.$method(filter(ask)?).await?;
             Ok::<_, ApiError>(Json(list))
         })))+
@@ -76,10 +76,10 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/version", get(version))
         .route("/api/v1/apps", post(apply))
         .route("/api/v1/plan", post(plan))
-        .route("/api/v1/nodes/{cluster}/{node}/upkeep", post(node_upkeep))
+        .route("/api/v1/nodes/{cluster}/{node}/upkeep", post(node_maintenance))
         .route("/api/v1/nodes/{cluster}/{node}/forget", post(forget))
         .route("/api/v1/nodes/{cluster}/{node}/leave", post(leave))
-        .route("/api/v1/clusters/{cluster}/upkeep", post(cluster_upkeep))
+        .route("/api/v1/clusters/{cluster}/upkeep", post(cluster_maintenance))
         .route("/api/v1/clusters/{cluster}/lost", post(cluster_lost))
         .route("/api/v1/clusters/{cluster}/brake/release", post(brake_release))
         .route("/api/v1/clusters/{cluster}/rebalance", get(rebalance_plan).post(rebalance))
@@ -106,13 +106,13 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .with_state(shared)
 }
 
-fn filter(ask: Ask) -> Result<Filter, ApiError> {
+fn filter(ask: FilterQuery) -> Result<Filter, ApiError> {
     let fields = "namespace, app, cluster, node, limit, selector, replica and since are understood";
     ask.map(|Query(filter)| filter)
         .map_err(|rejection| ApiError::invalid(format!("the query is wrong: {rejection}")).next(fields))
 }
 
-fn named<T>(path: Named<T>) -> Result<T, ApiError> {
+fn path_params<T>(path: PathParams<T>) -> Result<T, ApiError> {
     path.map(|Path(names)| names).map_err(|e| ApiError::invalid(e.body_text()))
 }
 
@@ -131,52 +131,52 @@ async fn plan(State(shared): State<Arc<Shared>>, request: Request) -> Reply<Vec<
     Ok(Json(shared.fleet.plan(apps).await?))
 }
 
-async fn node_upkeep(
+async fn node_maintenance(
     State(shared): State<Arc<Shared>>,
-    path: Named<(ClusterName, NodeName)>,
+    path: PathParams<(ClusterName, NodeName)>,
     request: Request,
 ) -> Reply<serde_json::Value> {
-    let (cluster, node) = named(path)?;
-    let wish: UpkeepRequest = read_json(&shared, request).await?;
-    let upkeep = match wish.upkeep {
-        UpkeepWish::Open => Upkeep::Open,
-        UpkeepWish::Cordoned => Upkeep::Cordoned,
-        UpkeepWish::Draining => Upkeep::Draining,
+    let (cluster, node) = path_params(path)?;
+    let body: MaintenanceRequest = read_json(&shared, request).await?;
+    let upkeep = match body.upkeep {
+        MaintenanceMode::Open => Maintenance::Open,
+        MaintenanceMode::Cordoned => Maintenance::Cordoned,
+        MaintenanceMode::Draining => Maintenance::Draining,
     };
-    shared.fleet.node_upkeep(cluster, node, upkeep).await?;
+    shared.fleet.node_maintenance(cluster, node, upkeep).await?;
     Ok(Json(serde_json::json!({})))
 }
 
 async fn forget(
     State(shared): State<Arc<Shared>>,
-    path: Named<(ClusterName, NodeName)>,
+    path: PathParams<(ClusterName, NodeName)>,
     request: Request,
-) -> Reply<Forgotten> {
-    let (cluster, node) = named(path)?;
+) -> Reply<ForgetResponse> {
+    let (cluster, node) = path_params(path)?;
     let ForgetRequest { force } = read_json(&shared, request).await?;
-    Ok(Json(Forgotten { warnings: shared.fleet.forget_node(cluster, node, force).await? }))
+    Ok(Json(ForgetResponse { warnings: shared.fleet.forget_node(cluster, node, force).await? }))
 }
 
 async fn leave(
     State(shared): State<Arc<Shared>>,
-    path: Named<(ClusterName, NodeName)>,
+    path: PathParams<(ClusterName, NodeName)>,
 ) -> Reply<serde_json::Value> {
-    let (cluster, node) = named(path)?;
+    let (cluster, node) = path_params(path)?;
     shared.fleet.leave_node(cluster, node).await?;
     Ok(Json(serde_json::json!({})))
 }
 
-async fn cluster_upkeep(
+async fn cluster_maintenance(
     State(shared): State<Arc<Shared>>,
-    path: Named<ClusterName>,
+    path: PathParams<ClusterName>,
     request: Request,
 ) -> Reply<serde_json::Value> {
-    let cluster = named(path)?;
-    let wish: UpkeepRequest = read_json(&shared, request).await?;
-    let drained = match wish.upkeep {
-        UpkeepWish::Open => false,
-        UpkeepWish::Draining => true,
-        UpkeepWish::Cordoned => {
+    let cluster = path_params(path)?;
+    let body: MaintenanceRequest = read_json(&shared, request).await?;
+    let drained = match body.upkeep {
+        MaintenanceMode::Open => false,
+        MaintenanceMode::Draining => true,
+        MaintenanceMode::Cordoned => {
             let message =
                 "upkeep: found cordoned, expected open or draining: a cluster as a whole is only drained";
             return Err(ApiError::invalid(message.to_owned()).next("cordon its nodes instead"));
@@ -186,42 +186,42 @@ async fn cluster_upkeep(
     Ok(Json(serde_json::json!({})))
 }
 
-async fn cluster_lost(State(shared): State<Arc<Shared>>, path: Named<ClusterName>) -> Reply<LostView> {
-    let cluster = named(path)?;
+async fn cluster_lost(State(shared): State<Arc<Shared>>, path: PathParams<ClusterName>) -> Reply<LostView> {
+    let cluster = path_params(path)?;
     let replicas = shared.fleet.cluster_lost(cluster.clone()).await?;
     Ok(Json(LostView { cluster, replicas }))
 }
 
-async fn brake_release(State(shared): State<Arc<Shared>>, path: Named<ClusterName>) -> Reply<BrakeView> {
-    let cluster = named(path)?;
+async fn brake_release(State(shared): State<Arc<Shared>>, path: PathParams<ClusterName>) -> Reply<BrakeView> {
+    let cluster = path_params(path)?;
     Ok(Json(shared.fleet.release_brake(cluster).await?))
 }
 
 /// Returns a rebalancing plan without applying it.
 async fn rebalance_plan(
     State(shared): State<Arc<Shared>>,
-    path: Named<ClusterName>,
+    path: PathParams<ClusterName>,
     query: Result<Query<RebalanceQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Reply<RebalanceView> {
-    look_for_better_places(&shared, path, query, false).await
+    run_rebalance(&shared, path, query, false).await
 }
 
 /// Returns a rebalancing plan and starts its moves.
 async fn rebalance(
     State(shared): State<Arc<Shared>>,
-    path: Named<ClusterName>,
+    path: PathParams<ClusterName>,
     query: Result<Query<RebalanceQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Reply<RebalanceView> {
-    look_for_better_places(&shared, path, query, true).await
+    run_rebalance(&shared, path, query, true).await
 }
 
-async fn look_for_better_places(
+async fn run_rebalance(
     shared: &Shared,
-    path: Named<ClusterName>,
+    path: PathParams<ClusterName>,
     query: Result<Query<RebalanceQuery>, axum::extract::rejection::QueryRejection>,
     apply: bool,
 ) -> Reply<RebalanceView> {
-    let cluster = named(path)?;
+    let cluster = path_params(path)?;
     let Query(RebalanceQuery { moves }) = query
         .map_err(|e| ApiError::invalid(format!("the query is wrong: {e}")).next("moves is understood"))?;
     let moves = moves.unwrap_or(MOVES_DEFAULT);
@@ -233,10 +233,10 @@ async fn look_for_better_places(
 
 async fn electorate(
     State(shared): State<Arc<Shared>>,
-    path: Named<ClusterName>,
+    path: PathParams<ClusterName>,
     request: Request,
 ) -> Reply<serde_json::Value> {
-    let cluster = named(path)?;
+    let cluster = path_params(path)?;
     let ElectorateRequest { with } = read_json(&shared, request).await?;
     shared.fleet.replace_electorate(cluster, with).await?;
     Ok(Json(serde_json::json!({})))
@@ -268,37 +268,37 @@ async fn read_manifests(shared: &Arc<Shared>, request: Request) -> Result<Vec<Co
 
 async fn remove(
     State(shared): State<Arc<Shared>>,
-    path: Named<(Namespace, AppName)>,
+    path: PathParams<(Namespace, AppName)>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let (namespace, name) = named(path)?;
+    let (namespace, name) = path_params(path)?;
     shared.fleet.delete(namespace, name).await?;
     Ok((StatusCode::ACCEPTED, Json(serde_json::json!({}))))
 }
 
 async fn restart(
     State(shared): State<Arc<Shared>>,
-    path: Named<(Namespace, AppName)>,
+    path: PathParams<(Namespace, AppName)>,
     request: Request,
 ) -> Reply<Applied> {
-    let (namespace, name) = named(path)?;
+    let (namespace, name) = path_params(path)?;
     let RestartRequest { service } = read_json(&shared, request).await?;
     Ok(Json(shared.fleet.restart(namespace, name, service).await?))
 }
 
 async fn history(
     State(shared): State<Arc<Shared>>,
-    path: Named<(Namespace, AppName)>,
+    path: PathParams<(Namespace, AppName)>,
 ) -> Reply<List<RevisionView>> {
-    let (namespace, name) = named(path)?;
+    let (namespace, name) = path_params(path)?;
     Ok(Json(shared.fleet.history(namespace, name).await?))
 }
 
 async fn exec(
     State(shared): State<Arc<Shared>>,
-    path: Named<ReplicaName>,
+    path: PathParams<ReplicaName>,
     request: Request,
 ) -> Reply<ExecView> {
-    let replica = named(path)?;
+    let replica = path_params(path)?;
     let step = read_json(&shared, request).await?;
     if let ExecStep::Command(words) = &step {
         let len: usize = words.iter().map(|word| word.len() + 3).sum();
@@ -312,25 +312,28 @@ async fn exec(
     Ok(Json(shared.fleet.exec(replica, step).await?))
 }
 
-async fn forget_cluster(State(shared): State<Arc<Shared>>, path: Named<ClusterName>) -> Reply<Forgotten> {
-    Ok(Json(Forgotten { warnings: shared.fleet.forget_cluster(named(path)?).await? }))
+async fn forget_cluster(
+    State(shared): State<Arc<Shared>>,
+    path: PathParams<ClusterName>,
+) -> Reply<ForgetResponse> {
+    Ok(Json(ForgetResponse { warnings: shared.fleet.forget_cluster(path_params(path)?).await? }))
 }
 
 async fn take_over(
     State(shared): State<Arc<Shared>>,
-    path: Named<(Namespace, AppName)>,
+    path: PathParams<(Namespace, AppName)>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let (namespace, name) = named(path)?;
+    let (namespace, name) = path_params(path)?;
     shared.fleet.take_over(namespace, name).await?;
     Ok(Json(serde_json::json!({})))
 }
 
 async fn logs(
     State(shared): State<Arc<Shared>>,
-    path: Named<ReplicaName>,
+    path: PathParams<ReplicaName>,
     tail: Result<Query<TailQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let (namespace, app, service, index) = named(path)?;
+    let (namespace, app, service, index) = path_params(path)?;
     let Query(tail) = tail.map_err(|e| {
         ApiError::invalid(format!("the query is wrong: {e}"))
             .next("container, tailBytes and after are understood")
@@ -350,21 +353,21 @@ async fn logs(
 }
 
 async fn token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<NewToken> {
-    let wish: TokenRequest = read_json(&shared, request).await?;
-    if !(TTL_SECONDS_MIN..=TTL_SECONDS_MAX).contains(&wish.ttl_seconds) {
+    let body: TokenRequest = read_json(&shared, request).await?;
+    if !(TTL_SECONDS_MIN..=TTL_SECONDS_MAX).contains(&body.ttl_seconds) {
         let message = format!(
             "ttlSeconds is {}, expected {TTL_SECONDS_MIN} to {TTL_SECONDS_MAX} (30 days)",
-            wish.ttl_seconds
+            body.ttl_seconds
         );
         return Err(ApiError::invalid(message));
     }
-    let members = wish.members.unwrap_or(1);
+    let members = body.members.unwrap_or(1);
     if !(1..=MEMBERS_PER_TOKEN_MAX).contains(&members) {
         let message = format!("members is {members}, expected 1 to {MEMBERS_PER_TOKEN_MAX}");
         return Err(ApiError::invalid(message));
     }
-    let invitation = Invitation { members, founds: wish.founds };
-    Ok(Json(shared.fleet.create_token(wish.scope, wish.ttl_seconds, invitation).await?))
+    let invitation = Invitation { members, founds: body.founds };
+    Ok(Json(shared.fleet.create_token(body.scope, body.ttl_seconds, invitation).await?))
 }
 
 /// Creates an API token. The API server manages these itself, without the fleet.
@@ -390,11 +393,11 @@ async fn api_token(State(shared): State<Arc<Shared>>, request: Request) -> Reply
 }
 
 async fn panic(State(shared): State<Arc<Shared>>, request: Request) -> Reply<serde_json::Value> {
-    let wish: PanicRequest = read_json(&shared, request).await?;
-    if !(1..=TIMES_MAX).contains(&wish.times) {
-        return Err(ApiError::invalid(format!("times is {}, expected 1 to {TIMES_MAX}", wish.times)));
+    let body: PanicRequest = read_json(&shared, request).await?;
+    if !(1..=TIMES_MAX).contains(&body.times) {
+        return Err(ApiError::invalid(format!("times is {}, expected 1 to {TIMES_MAX}", body.times)));
     }
-    shared.fleet.panic_actor(wish.member, wish.actor, wish.times).await?;
+    shared.fleet.panic_actor(body.member, body.actor, body.times).await?;
     Ok(Json(serde_json::json!({})))
 }
 
@@ -404,13 +407,13 @@ async fn fault(State(shared): State<Arc<Shared>>, request: Request) -> Reply<ser
     Ok(Json(serde_json::json!({})))
 }
 
-async fn doctor(State(shared): State<Arc<Shared>>, ask: Ask) -> Reply<DoctorView> {
+async fn doctor(State(shared): State<Arc<Shared>>, ask: FilterQuery) -> Reply<DoctorView> {
     Ok(Json(shared.fleet.doctor(filter(ask)?).await?))
 }
 
 async fn revoke(State(shared): State<Arc<Shared>>, request: Request) -> Reply<RevokedView> {
-    let wish: RevokeRequest = read_json(&shared, request).await?;
-    Ok(Json(shared.fleet.revoke(wish.target).await?))
+    let body: RevokeRequest = read_json(&shared, request).await?;
+    Ok(Json(shared.fleet.revoke(body.target).await?))
 }
 
 async fn ca(State(shared): State<Arc<Shared>>) -> Reply<CaView> {
@@ -445,7 +448,7 @@ async fn read_body(shared: &Shared, request: Request) -> Result<Bytes, ApiError>
     let route = format!("{} {}", request.method(), request.uri().path());
     let refuse = |reason| {
         let (role, name, unreported) = (None, None, 0);
-        shared.refusals.note(Refused { peer, reason, role, name, route: route.clone(), unreported });
+        shared.refusals.record(RefusalReport { peer, reason, role, name, route: route.clone(), unreported });
     };
     let too_large = || {
         refuse(RefusalReason::BodyTooLarge);

@@ -21,8 +21,8 @@ use tokio_rustls::TlsAcceptor;
 
 use super::guard::Peer;
 use super::limits::Limits;
-use super::peers::{Peers, Place};
-use super::refusals::{RefusalReason, Refusals, Refused};
+use super::peers::{ConnectionPermit, Peers};
+use super::refusals::{RefusalReason, RefusalReport, Refusals};
 use super::routes::router;
 use super::tokens::ApiTokens;
 use crate::acm::fleet::Fleet;
@@ -95,12 +95,12 @@ impl ApiServer {
                 () = &mut shutdown => break,
                 Some(_) = connections.join_next() => {}
                 accepted = listener.accept() => {
-                    let Some((stream, place, peer)) = self.place(accepted, &peers).await else { continue };
+                    let Some((stream, place, peer)) = self.admit(accepted, &peers).await else { continue };
                     let connection = Connection {
                         tls: self.tls.clone(),
                         shared: self.shared.clone(),
                         peer,
-                        _place: place,
+                        _permit: place,
                     };
                     connections.spawn(connection.run(stream, router.clone(), stopping.clone()));
                 }
@@ -114,11 +114,11 @@ impl ApiServer {
     }
 
     /// Acquires a permit for an accepted connection. Without a permit the connection is closed at once.
-    async fn place(
+    async fn admit(
         &self,
         accepted: io::Result<(TcpStream, SocketAddr)>,
         peers: &Arc<Peers>,
-    ) -> Option<(TcpStream, Place, IpAddr)> {
+    ) -> Option<(TcpStream, ConnectionPermit, IpAddr)> {
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -128,7 +128,7 @@ impl ApiServer {
             }
         };
         let (peer, limits) = (address.ip().to_canonical(), &self.shared.limits);
-        let place = peers.take(peer, limits.connections_per_peer_max, limits.connections_max);
+        let place = peers.try_acquire(peer, limits.connections_per_peer_max, limits.connections_max);
         if place.is_none() {
             self.shared.refuse(peer, RefusalReason::TooManyConnections, String::new());
         }
@@ -138,7 +138,7 @@ impl ApiServer {
 
 impl Shared {
     fn refuse(&self, peer: IpAddr, reason: RefusalReason, route: String) {
-        self.refusals.note(Refused { peer, reason, role: None, name: None, route, unreported: 0 });
+        self.refusals.record(RefusalReport { peer, reason, role: None, name: None, route, unreported: 0 });
     }
 }
 
@@ -146,7 +146,7 @@ struct Connection {
     tls: TlsAcceptor,
     shared: Arc<Shared>,
     peer: IpAddr,
-    _place: Place,
+    _permit: ConnectionPermit,
 }
 
 impl Connection {

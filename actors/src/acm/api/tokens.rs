@@ -112,7 +112,7 @@ struct Content {
 pub struct ApiTokens {
     path: PathBuf,
     /// True if this member issues tokens; false if it receives their hashes from hubs.
-    own: bool,
+    is_issuer: bool,
     entries: RwLock<Vec<Entry>>,
     /// Held while the file is written, so that checks never wait for the disk.
     writing: Mutex<()>,
@@ -130,7 +130,12 @@ impl ApiTokens {
             Err(error) if error.is_not_found() => Vec::new(),
             Err(error) => return Err(error.into()),
         };
-        Ok(Self { path: path.to_owned(), own: true, entries: RwLock::new(entries), writing: Mutex::new(()) })
+        Ok(Self {
+            path: path.to_owned(),
+            is_issuer: true,
+            entries: RwLock::new(entries),
+            writing: Mutex::new(()),
+        })
     }
 
     /// Reads the file of a member that issues no tokens but admits those of hubs. The member stores their
@@ -138,8 +143,8 @@ impl ApiTokens {
     ///
     /// # Errors
     /// As [`ApiTokens::open`].
-    pub fn open_heard(path: &Path) -> Result<Self, ApiTokensError> {
-        Ok(Self { own: false, ..Self::open(path)? })
+    pub fn open_cache(path: &Path) -> Result<Self, ApiTokensError> {
+        Ok(Self { is_issuer: false, ..Self::open(path)? })
     }
 
     /// Returns the facts to publish about the tokens issued here.
@@ -147,7 +152,7 @@ impl ApiTokens {
     pub fn facts(&self) -> Vec<ApiTokenFact> {
         let fact = |entry: Entry| ApiTokenFact {
             name: entry.name,
-            role: entry.role.word().to_owned(),
+            role: entry.role.as_str().to_owned(),
             sha256: entry.hash,
         };
         self.entries().into_iter().filter(|entry| entry.hub.is_none()).map(fact).collect()
@@ -158,7 +163,7 @@ impl ApiTokens {
     ///
     /// # Errors
     /// [`ApiTokensError::File`]; nothing has changed then.
-    pub fn heard(&self, hub: MemberId, facts: &[ApiTokenFact]) -> Result<(), ApiTokensError> {
+    pub fn set_hub_tokens(&self, hub: MemberId, facts: &[ApiTokenFact]) -> Result<(), ApiTokensError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.entries();
         let (own, mut entries): (Vec<Entry>, Vec<Entry>) =
@@ -237,7 +242,7 @@ impl ApiTokens {
     }
 
     fn add(&self, name: &str, role: ApiRole, replace: bool) -> Result<String, ApiTokensError> {
-        if !self.own {
+        if !self.is_issuer {
             return Err(ApiTokensError::NotHere);
         }
         if !is_name(name) {
@@ -373,22 +378,22 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let hub = ApiTokens::open(&folder.path().join("hub")).unwrap();
         let path = folder.path().join("node");
-        let node = ApiTokens::open_heard(&path).unwrap();
+        let node = ApiTokens::open_cache(&path).unwrap();
         let (admin, viewer) =
             (hub.create("alice", ApiRole::Admin).unwrap(), hub.create("bob", ApiRole::Viewer).unwrap());
         assert_eq!(node.check(&admin), None, "nobody has told");
-        node.heard(MemberId(1), &hub.facts()).unwrap();
-        let node = ApiTokens::open_heard(&path).unwrap();
+        node.set_hub_tokens(MemberId(1), &hub.facts()).unwrap();
+        let node = ApiTokens::open_cache(&path).unwrap();
         assert_eq!(node.check(&admin).unwrap(), Bearer { name: "alice".into(), role: ApiRole::Admin });
         assert!(matches!(node.create("eve", ApiRole::Admin), Err(ApiTokensError::NotHere)));
         let raised = viewer.replace("viewer", "admin");
         assert!(node.check(&viewer).is_some() && node.check(&raised).is_none());
         hub.revoke("bob").unwrap();
-        node.heard(MemberId(1), &hub.facts()).unwrap();
-        node.heard(MemberId(2), &[]).unwrap();
+        node.set_hub_tokens(MemberId(1), &hub.facts()).unwrap();
+        node.set_hub_tokens(MemberId(2), &[]).unwrap();
         assert!(node.check(&viewer).is_none() && node.check(&admin).is_some());
         let strange = ApiTokenFact { name: "x".into(), role: "root".into(), sha256: [1; 32] };
-        node.heard(MemberId(3), &[strange]).unwrap();
+        node.set_hub_tokens(MemberId(3), &[strange]).unwrap();
         assert_eq!(node.list().len(), 1);
     }
 

@@ -1,3 +1,5 @@
+//! Tests of the energy meter.
+
 use codeco_protocol::wire;
 use proptest::prelude::*;
 
@@ -9,18 +11,18 @@ const LARGEST: u64 = 5_000_000;
 
 /// A fake node with a Kepler of either generation. It tracks the true consumption.
 #[derive(Debug, Clone)]
-struct Played {
-    before_tenth: bool,
+struct FakeKepler {
+    legacy: bool,
     /// Total energy used by the node and its pods, in microjoules.
     node: u64,
     pods: [u64; 2],
     /// The part of the totals that was used before Kepler's last start.
-    forgotten: (u64, [u64; 2]),
+    before_restart: (u64, [u64; 2]),
 }
 
-impl Played {
+impl FakeKepler {
     fn new(before_tenth: bool) -> Self {
-        Self { before_tenth, node: 0, pods: [0; 2], forgotten: (0, [0; 2]) }
+        Self { legacy: before_tenth, node: 0, pods: [0; 2], before_restart: (0, [0; 2]) }
     }
 
     fn uses(&mut self, pod: usize, energy: u64) {
@@ -29,15 +31,15 @@ impl Played {
     }
 
     fn restart(&mut self) {
-        self.forgotten = (self.node, self.pods);
+        self.before_restart = (self.node, self.pods);
     }
 
     /// Renders the metrics as Kepler does: joules in Go's float format.
     fn text(&self) -> String {
         #[allow(clippy::cast_precision_loss)]
         let joules = |energy: u64| format!("{:e}", energy as f64 / 1e6);
-        let (node, pods) = &self.forgotten;
-        let mut text = if self.before_tenth {
+        let (node, pods) = &self.before_restart;
+        let mut text = if self.legacy {
             format!(
                 "kepler_node_package_joules_total{{package=\"0\",mode=\"dynamic\"}} {}\n",
                 joules(self.node - node)
@@ -50,7 +52,7 @@ impl Played {
         };
         for (at, (used, forgotten)) in self.pods.iter().zip(pods).enumerate() {
             let counted = joules(used - forgotten);
-            text += &if self.before_tenth {
+            text += &if self.legacy {
                 format!(
                     "kepler_container_joules_total{{container_id=\"c\",container_namespace=\"s\",pod_name=\"p{at}\",mode=\"dynamic\"}} {counted}\n"
                 )
@@ -68,8 +70,8 @@ fn pod(at: usize) -> PodName {
     PodName { namespace: "s".into(), name: format!("p{at}") }
 }
 
-fn run(at: usize, pod: Option<PodName>) -> Run {
-    Run { app: AppUid(at as u128), name: ("s".into(), format!("a{at}")), cpu: MilliCpu(500), pod }
+fn run(at: usize, pod: Option<PodName>) -> MeteredReplica {
+    MeteredReplica { app: AppUid(at as u128), name: ("s".into(), format!("a{at}")), cpu: MilliCpu(500), pod }
 }
 
 fn reading(at: u64, text: &str) -> Reading {
@@ -78,9 +80,9 @@ fn reading(at: u64, text: &str) -> Reading {
     Reading {
         at: BootTime(at),
         source: EnergySource::Kepler,
-        node: Drawn::Counted(zones),
+        node: NodeConsumption::Counters(zones),
         pods,
-        runs: (0..2).map(|at| run(at, Some(pod(at)))).collect(),
+        replicas: (0..2).map(|at| run(at, Some(pod(at)))).collect(),
         capacity: MilliCpu(4_000),
     }
 }
@@ -122,10 +124,10 @@ proptest! {
     fn accounts_are_exact_through_restarts_wraps_gaps_and_answers_that_come_late_or_twice(
         steps in steps(), before_tenth: bool,
     ) {
-        let mut kepler = Played::new(before_tenth);
+        let mut kepler = FakeKepler::new(before_tenth);
         let mut meter = Meter::default().resume("boot");
         let mut answers = vec![reading(1, &kepler.text())];
-        meter.take(&answers[0]);
+        meter.record(&answers[0]);
         let mut saved = wire::encode(&meter).unwrap();
         // A full wrap of a register between two readings cannot be detected.
         let mut unread = 0;
@@ -139,7 +141,7 @@ proptest! {
                 }
                 Step::Read | Step::Restart => {
                     answers.push(reading(answers.len() as u64 + 1, &kepler.text()));
-                    meter.take(answers.last().unwrap());
+                    meter.record(answers.last().unwrap());
                     saved = wire::encode(&meter).unwrap();
                     unread = 0;
                     if matches!(step, Step::Restart) {
@@ -147,16 +149,16 @@ proptest! {
                         // A restart cannot be detected if the counter passes its old value before the next
                         // reading.
                         answers.push(reading(answers.len() as u64 + 1, &kepler.text()));
-                        meter.take(answers.last().unwrap());
+                        meter.record(answers.last().unwrap());
                     }
                 }
                 Step::Late(at) => {
-                    meter.take(&answers[at % answers.len()]);
+                    meter.record(&answers[at % answers.len()]);
                 }
                 Step::Save => saved = wire::encode(&meter).unwrap(),
                 Step::Kill => {
                     // State saved before Kepler's restart does not reflect the restart.
-                    if kepler.forgotten.0 == 0 || saved == wire::encode(&meter).unwrap() {
+                    if kepler.before_restart.0 == 0 || saved == wire::encode(&meter).unwrap() {
                         meter = wire::decode::<Meter>(&saved).unwrap().resume("boot");
                     }
                 }
@@ -168,50 +170,53 @@ proptest! {
 
 #[test]
 fn energy_used_between_the_last_answer_and_a_restart_is_missing_and_never_too_much() {
-    let mut kepler = Played::new(false);
+    let mut kepler = FakeKepler::new(false);
     let mut meter = Meter::default().resume("boot");
     kepler.uses(0, 700_000);
-    meter.take(&reading(1, &kepler.text()));
+    meter.record(&reading(1, &kepler.text()));
     assert_eq!(used(&meter), (0, [700_000, 0]), "a pod's count is all its own; the node's began before");
     kepler.uses(0, 50_000);
     kepler.restart();
     kepler.uses(0, 9_000);
-    meter.take(&reading(2, &kepler.text()));
+    meter.record(&reading(2, &kepler.text()));
     assert_eq!(used(&meter).1, [709_000, 0]);
     assert_eq!(used(&meter).0, 88_500, "a register outlives Kepler");
 }
 
 #[test]
 fn counts_after_another_boot_are_from_zero_and_a_register_tells_nothing_of_the_time_between() {
-    let mut kepler = Played::new(false);
+    let mut kepler = FakeKepler::new(false);
     let mut meter = Meter::default().resume("first");
     kepler.uses(1, 100_000);
-    meter.take(&reading(900, &kepler.text()));
+    meter.record(&reading(900, &kepler.text()));
     let mut meter = meter.resume("second");
     kepler.restart();
     kepler.uses(1, 300_000);
-    assert_eq!(meter.take(&reading(5, &kepler.text())), None);
+    assert_eq!(meter.record(&reading(5, &kepler.text())), None);
     assert_eq!(used(&meter), (0, [0, 400_000]));
 }
 
 #[test]
 fn energy_that_nothing_counts_for_each_application_is_split_by_the_processor_requested() {
-    let zone =
-        |value| Zone { name: "package-0".into(), value: MicroJoules(value), kind: Kind::Register(None) };
+    let zone = |value| Zone {
+        name: "package-0".into(),
+        value: MicroJoules(value),
+        kind: CounterKind::Register(None),
+    };
     let taken = |at: u64, value| Reading {
         at: BootTime(at * 1_000_000),
         source: EnergySource::Rapl,
-        node: Drawn::Counted(vec![zone(value)]),
+        node: NodeConsumption::Counters(vec![zone(value)]),
         pods: BTreeMap::new(),
-        runs: vec![run(0, None)],
+        replicas: vec![run(0, None)],
         capacity: MilliCpu(4_000),
     };
     let mut meter = Meter::default().resume("boot");
-    assert_eq!(meter.take(&taken(1, 1_000)), None);
+    assert_eq!(meter.record(&taken(1, 1_000)), None);
     assert_eq!(meter.apps().count(), 0, "unknown is not zero");
-    assert_eq!(meter.take(&taken(3, 80_001_000)), Some(MilliWatts(40_000)));
+    assert_eq!(meter.record(&taken(3, 80_001_000)), Some(MilliWatts(40_000)));
     assert_eq!(used(&meter), (80_000_000, [10_000_000, 0]));
-    assert_eq!(meter.take(&taken(4, 0)), None, "it has gone round, and nobody knows how far");
+    assert_eq!(meter.record(&taken(4, 0)), None, "it has gone round, and nobody knows how far");
     assert_eq!((used(&meter).0, meter.gaps()), (80_000_000, 1));
 }
 
@@ -220,14 +225,14 @@ fn energy_of_a_declared_power_is_not_counted_while_the_machine_slept() {
     let taken = |seconds: u64| Reading {
         at: BootTime(seconds * 1_000_000),
         source: EnergySource::Curve,
-        node: Drawn::Power(MilliWatts(60_000)),
+        node: NodeConsumption::Power(MilliWatts(60_000)),
         pods: BTreeMap::new(),
-        runs: vec![],
+        replicas: vec![],
         capacity: MilliCpu(4_000),
     };
     let mut meter = Meter::default().resume("boot");
     for seconds in [10, 40, 40_000, 40_030] {
-        meter.take(&taken(seconds));
+        meter.record(&taken(seconds));
     }
     assert_eq!((used(&meter).0, meter.gaps()), (2 * 30 * 60_000_000, 1));
 }
@@ -237,14 +242,14 @@ fn accounts_of_more_applications_than_are_kept_lose_those_gone_for_longest() {
     let mut meter = Meter::default().resume("boot");
     for at in 0..400_usize {
         let one = Reading {
-            runs: vec![run(at, None)],
+            replicas: vec![run(at, None)],
             at: BootTime(at as u64 * 1_000_000 + 1),
             source: EnergySource::Curve,
-            node: Drawn::Power(MilliWatts(1_000)),
+            node: NodeConsumption::Power(MilliWatts(1_000)),
             pods: BTreeMap::new(),
             capacity: MilliCpu(1_000),
         };
-        meter.take(&one);
+        meter.record(&one);
     }
     assert_eq!(meter.apps().count(), APPS_METERED_MAX);
     assert!(meter.apps().all(|(app, ..)| app.0 >= 400 - APPS_METERED_MAX as u128));

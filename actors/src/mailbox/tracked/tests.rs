@@ -1,3 +1,5 @@
+//! Tests of bounded, counted mailboxes.
+
 use ractor::{Actor, ActorProcessingErr};
 use tokio::sync::Semaphore;
 

@@ -1,3 +1,5 @@
+//! Tests of restart decisions.
+
 use proptest::prelude::{Just, any};
 use proptest::{prop_assert, prop_oneof, proptest};
 
@@ -12,7 +14,7 @@ fn policy() -> Policy {
         restart_on: RestartOn::AnyExit,
         intensity: Intensity { restarts_max: 2, window: Micros::from_secs(10) },
         backoff: Backoff { first: Micros(100), max: Micros(250), jitter_percent: 0 },
-        again: Micros::from_secs(60),
+        retry_after: Micros::from_secs(60),
     }
 }
 

@@ -1,3 +1,5 @@
+//! Tests of supervisors with real actors.
+
 use ractor::RpcReplyPort;
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender};
 
@@ -21,7 +23,7 @@ struct Worker {
     name: &'static str,
     lives: u32,
     panics_at_once: bool,
-    diary: UnboundedSender<String>,
+    log: UnboundedSender<String>,
 }
 
 impl Actor for Worker {
@@ -31,7 +33,7 @@ impl Actor for Worker {
 
     async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<(), ActorProcessingErr> {
         assert!(self.name != "cursed", "cannot even start");
-        let _ = self.diary.send(format!("+{}", self.name));
+        let _ = self.log.send(format!("+{}", self.name));
         Ok(())
     }
 
@@ -57,7 +59,7 @@ impl Actor for Worker {
     }
 
     async fn post_stop(&self, _: ActorRef<Self::Msg>, (): &mut ()) -> Result<(), ActorProcessingErr> {
-        let _ = self.diary.send(format!("-{}", self.name));
+        let _ = self.log.send(format!("-{}", self.name));
         Ok(())
     }
 }
@@ -67,24 +69,24 @@ fn quick() -> Policy {
         restart_on: RestartOn::AnyExit,
         intensity: Intensity { restarts_max: 3, window: Micros::from_secs(3_600) },
         backoff: Backoff { first: Micros(1_000), max: Micros(2_000), jitter_percent: 10 },
-        again: Micros::from_secs(3_600),
+        retry_after: Micros::from_secs(3_600),
     }
 }
 
 /// Collects children for a supervisor under test.
-struct Nursery {
+struct TreeBuilder {
     list: Introspection,
     children: Vec<ChildSpec>,
-    diary: (UnboundedSender<String>, UnboundedReceiver<String>),
+    log: (UnboundedSender<String>, UnboundedReceiver<String>),
     events: (mpsc::Sender<Event>, Receiver<Event>),
 }
 
-impl Nursery {
+impl TreeBuilder {
     fn new() -> Self {
         Self {
             list: Introspection::default(),
             children: Vec::new(),
-            diary: mpsc::unbounded_channel(),
+            log: mpsc::unbounded_channel(),
             events: mpsc::channel(1_000),
         }
     }
@@ -94,11 +96,11 @@ impl Nursery {
     }
 
     fn worker_with(&mut self, name: &'static str, policy: Policy, panics_at_once: bool) -> ChildRef<Order> {
-        let diary = self.diary.0.clone();
+        let diary = self.log.0.clone();
         let lives = std::sync::atomic::AtomicU32::new(0);
         let (spec, child) = ChildSpec::tracked(name, policy, 100, move || {
             let lives = lives.fetch_add(1, std::sync::atomic::Ordering::Relaxed) + 1;
-            (Worker { name, lives, panics_at_once, diary: diary.clone() }, ())
+            (Worker { name, lives, panics_at_once, log: diary.clone() }, ())
         });
         self.children.push(spec);
         child
@@ -115,10 +117,10 @@ impl Nursery {
     }
 
     /// Returns the next `count` lines of the workers' log.
-    async fn diary(&mut self, count: usize) -> Vec<String> {
+    async fn log_lines(&mut self, count: usize) -> Vec<String> {
         let mut lines = Vec::new();
         for _ in 0..count {
-            lines.push(tokio::time::timeout(PATIENCE, self.diary.1.recv()).await.unwrap().unwrap());
+            lines.push(tokio::time::timeout(PATIENCE, self.log.1.recv()).await.unwrap().unwrap());
         }
         lines
     }
@@ -141,7 +143,7 @@ async fn lives(child: &ChildRef<Order>) -> u32 {
 
 #[tokio::test]
 async fn child_that_panics_is_restarted_and_siblings_are_undisturbed() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let (ann, bob) = (nursery.worker("ann"), nursery.worker("bob"));
     let supervisor = nursery.start(Strategy::OneForOne).await;
     assert_eq!((lives(&ann).await, lives(&bob).await), (1, 1));
@@ -164,7 +166,7 @@ async fn child_that_panics_is_restarted_and_siblings_are_undisturbed() {
 
 #[tokio::test]
 async fn child_that_returns_an_error_or_ends_unasked_is_restarted_too() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let ann = nursery.worker("ann");
     let supervisor = nursery.start(Strategy::OneForOne).await;
     assert_eq!(lives(&ann).await, 1);
@@ -180,7 +182,7 @@ async fn child_that_returns_an_error_or_ends_unasked_is_restarted_too() {
 
 #[tokio::test]
 async fn child_that_has_done_its_work_is_left_to_rest() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let ann = nursery.worker_with("ann", Policy { restart_on: RestartOn::Failure, ..quick() }, false);
     let supervisor = nursery.start(Strategy::OneForOne).await;
     assert_eq!(lives(&ann).await, 1);
@@ -192,7 +194,7 @@ async fn child_that_has_done_its_work_is_left_to_rest() {
 
 #[tokio::test]
 async fn child_that_panics_for_ever_is_given_up_and_says_so() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     nursery.worker_with("ann", quick(), true);
     let bob = nursery.worker("bob");
     let supervisor = nursery.start(Strategy::OneForOne).await;
@@ -211,9 +213,9 @@ async fn child_that_panics_for_ever_is_given_up_and_says_so() {
 
 #[tokio::test]
 async fn child_given_up_is_tried_again_after_a_while() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let intensity = Intensity { restarts_max: 0, ..quick().intensity };
-    let ann = nursery.worker_with("ann", Policy { intensity, again: Micros(1_000), ..quick() }, false);
+    let ann = nursery.worker_with("ann", Policy { intensity, retry_after: Micros(1_000), ..quick() }, false);
     let supervisor = nursery.start(Strategy::OneForOne).await;
     assert_eq!(lives(&ann).await, 1);
     ann.send(Order::Panic).unwrap();
@@ -226,7 +228,7 @@ async fn child_given_up_is_tried_again_after_a_while() {
 
 #[tokio::test]
 async fn child_that_cannot_start_is_given_up_and_holds_nobody_up() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     nursery.worker("cursed");
     let bob = nursery.worker("bob");
     nursery.children.push(ChildSpec::new("broken", quick(), |_| async { panic!("bad factory") }));
@@ -242,54 +244,54 @@ async fn child_that_cannot_start_is_given_up_and_holds_nobody_up() {
 
 #[tokio::test]
 async fn one_for_all_failure_restarts_everybody_in_order() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let (ann, bob, cid) = (nursery.worker("ann"), nursery.worker("bob"), nursery.worker("cid"));
     let supervisor = nursery.start(Strategy::OneForAll).await;
-    assert_eq!(nursery.diary(3).await, ["+ann", "+bob", "+cid"]);
+    assert_eq!(nursery.log_lines(3).await, ["+ann", "+bob", "+cid"]);
     bob.send(Order::Panic).unwrap();
-    assert_eq!(nursery.diary(5).await, ["-cid", "-ann", "+ann", "+bob", "+cid"]);
+    assert_eq!(nursery.log_lines(5).await, ["-cid", "-ann", "+ann", "+bob", "+cid"]);
     assert_eq!((lives(&ann).await, lives(&bob).await, lives(&cid).await), (2, 2, 2));
     supervisor.stop().await;
 }
 
 #[tokio::test]
 async fn rest_for_one_failure_restarts_the_failed_child_and_those_after_it() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let (ann, bob, cid) = (nursery.worker("ann"), nursery.worker("bob"), nursery.worker("cid"));
     let supervisor = nursery.start(Strategy::RestForOne).await;
-    assert_eq!(nursery.diary(3).await, ["+ann", "+bob", "+cid"]);
+    assert_eq!(nursery.log_lines(3).await, ["+ann", "+bob", "+cid"]);
     bob.send(Order::Panic).unwrap();
-    assert_eq!(nursery.diary(3).await, ["-cid", "+bob", "+cid"]);
+    assert_eq!(nursery.log_lines(3).await, ["-cid", "+bob", "+cid"]);
     assert_eq!((lives(&ann).await, lives(&bob).await, lives(&cid).await), (1, 2, 2));
     supervisor.stop().await;
 }
 
 #[tokio::test]
 async fn stop_takes_children_down_backwards() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let _refs = (nursery.worker("ann"), nursery.worker("bob"), nursery.worker("cid"));
     let supervisor = nursery.start(Strategy::OneForOne).await;
-    assert_eq!(nursery.diary(3).await, ["+ann", "+bob", "+cid"]);
+    assert_eq!(nursery.log_lines(3).await, ["+ann", "+bob", "+cid"]);
     supervisor.stop().await;
-    assert_eq!(nursery.diary(3).await, ["-cid", "-bob", "-ann"]);
+    assert_eq!(nursery.log_lines(3).await, ["-cid", "-bob", "-ann"]);
     assert!(nursery.list.list().iter().all(|actor| actor.state == ActorState::Stopped));
 }
 
 #[tokio::test]
 async fn stop_kills_a_child_that_hangs_and_goes_on() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let (_ann, bob) = (nursery.worker("ann"), nursery.worker("bob"));
     nursery.children[1].stop_timeout = Duration::from_millis(10);
     let supervisor = nursery.start(Strategy::OneForOne).await;
-    assert_eq!(nursery.diary(2).await, ["+ann", "+bob"]);
+    assert_eq!(nursery.log_lines(2).await, ["+ann", "+bob"]);
     bob.send(Order::Hang).unwrap();
     tokio::time::timeout(PATIENCE, supervisor.stop()).await.unwrap();
-    assert_eq!(nursery.diary(1).await, ["-ann"], "bob was killed, ann stopped in order");
+    assert_eq!(nursery.log_lines(1).await, ["-ann"], "bob was killed, ann stopped in order");
 }
 
 #[tokio::test]
 async fn start_that_takes_too_long_is_a_failure() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let slow = ChildSpec::new("slow", quick(), |_| std::future::pending());
     nursery.children.push(slow.start_timeout(Duration::from_millis(5)));
     let supervisor = nursery.start(Strategy::OneForOne).await;
@@ -301,7 +303,7 @@ async fn start_that_takes_too_long_is_a_failure() {
 
 #[tokio::test]
 async fn supervisors_nest_and_stop_as_a_tree() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     let ann = nursery.worker("ann");
     let inner = nursery.spec("inner", Strategy::OneForOne);
     let _bob = nursery.worker("bob");
@@ -314,14 +316,14 @@ async fn supervisors_nest_and_stop_as_a_tree() {
     let names: Vec<String> = nursery.list.list().into_iter().map(|actor| actor.name).collect();
     assert_eq!(names, ["root", "root/bob", "root/inner", "root/inner/ann"]);
     assert_eq!(nursery.list.get("root/inner").unwrap().counters().snapshot().restarts, 0);
-    nursery.diary(3).await;
+    nursery.log_lines(3).await;
     supervisor.stop().await;
-    assert_eq!(nursery.diary(2).await, ["-ann", "-bob"]);
+    assert_eq!(nursery.log_lines(2).await, ["-ann", "-bob"]);
 }
 
 #[tokio::test]
 async fn events_that_nobody_drains_hold_nothing_up() {
-    let mut nursery = Nursery::new();
+    let mut nursery = TreeBuilder::new();
     nursery.events = mpsc::channel(1);
     let ann = nursery.worker("ann");
     let supervisor = nursery.start(Strategy::OneForOne).await;

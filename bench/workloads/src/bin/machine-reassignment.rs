@@ -1,4 +1,5 @@
-//! Solves an instance of Google's machine reassignment problem, with the command line of the ROADEF/EURO challenge 2012.
+//! Solves an instance of Google's machine reassignment problem, with the command line of the ROADEF/EURO
+//! challenge 2012.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

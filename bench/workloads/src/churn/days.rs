@@ -8,17 +8,17 @@ use fastrand::Rng;
 /// Minutes per hour.
 pub(super) const HOUR: u32 = 60;
 /// Hours between two evaluations of the placement.
-const JUDGED: u32 = 4;
+const EVALUATION_INTERVAL: u32 = 4;
 /// Number of nodes, divided into sites of equal size.
 const NODES: usize = 36;
 const SITES: usize = 3;
 /// Application arrivals per hour, and their mean lifetime in hours. Together they request half of the
 /// cluster.
 const ARRIVALS: f64 = 4.0;
-const STAY: f64 = 12.0;
+const MEAN_LIFETIME: f64 = 12.0;
 /// Mean hours between two failures of the same node, and between two partitions of the same site.
-const NODE_LASTS: f64 = 120.0;
-const SITE_LASTS: f64 = 36.0;
+const NODE_MTBF: f64 = 120.0;
+const SITE_MTBF: f64 = 36.0;
 
 /// A node.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,13 +33,13 @@ pub(super) struct Machine {
 /// An application: a chain of services, each of which communicates with the previous one.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct App {
-    pub(super) services: Vec<Kind>,
+    pub(super) services: Vec<ChurnService>,
     pub(super) profile: Profile,
 }
 
 /// A service.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Kind {
+pub(super) struct ChurnService {
     pub(super) replicas: usize,
     pub(super) size: Resources,
     /// The longest delay to the previous service that users do not notice.
@@ -52,27 +52,27 @@ pub(super) struct Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Event {
     /// A failed node returns, empty.
-    Returns(usize),
+    NodeRecovered(usize),
     /// A site is reachable again.
-    Healed(usize),
+    SiteHealed(usize),
     /// A node fails, with all its replicas.
-    Fails(usize),
+    NodeFailed(usize),
     /// A site is cut off. It keeps running, but no replica can be placed or moved there.
-    Cut(usize),
+    SiteCut(usize),
     /// An application is deleted.
-    Goes(usize),
+    AppDeleted(usize),
     /// An application is created.
-    Comes(usize),
+    AppCreated(usize),
     /// An hour has passed.
     Hour,
     /// The placement is evaluated. This happens mid-hour, so that CODECO is not measured right after its
     /// hourly moves.
-    Judged,
+    Evaluate,
 }
 
 /// The cluster and all its events.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Days {
+pub(super) struct Timeline {
     pub(super) machines: Vec<Machine>,
     /// One-way delays between sites.
     delays: Vec<Micros>,
@@ -81,7 +81,7 @@ pub(super) struct Days {
     pub(super) events: Vec<(u32, Event)>,
 }
 
-impl Days {
+impl Timeline {
     pub(super) fn new(seed: u64, hours: u32) -> Self {
         let mut rng = Rng::with_seed(seed ^ 0x6368_7572_6e00);
         let mut delays = vec![Micros(200); SITES * SITES];
@@ -95,20 +95,27 @@ impl Days {
             apps: Vec::new(),
             events: (1..=hours).map(|hour| (hour * HOUR, Event::Hour)).collect(),
         };
-        let judged = (1..=hours / JUDGED).map(|time| (time * JUDGED * HOUR - HOUR / 2, Event::Judged));
+        let judged = (1..=hours / EVALUATION_INTERVAL)
+            .map(|time| (time * EVALUATION_INTERVAL * HOUR - HOUR / 2, Event::Evaluate));
         days.events.extend(judged);
-        days.applications(hours, &mut rng);
+        days.generate_applications(hours, &mut rng);
         for node in 0..NODES {
-            days.interrupt(
+            days.generate_outages(
                 hours,
-                NODE_LASTS,
+                NODE_MTBF,
                 (60, 240),
                 &mut rng,
-                [Event::Fails(node), Event::Returns(node)],
+                [Event::NodeFailed(node), Event::NodeRecovered(node)],
             );
         }
         for site in 0..SITES {
-            days.interrupt(hours, SITE_LASTS, (10, 60), &mut rng, [Event::Cut(site), Event::Healed(site)]);
+            days.generate_outages(
+                hours,
+                SITE_MTBF,
+                (10, 60),
+                &mut rng,
+                [Event::SiteCut(site), Event::SiteHealed(site)],
+            );
         }
         days.events.sort_unstable();
         days
@@ -123,17 +130,17 @@ impl Days {
     }
 
     /// Generates applications: the steady-state number at the start, then one arrival at a time.
-    fn applications(&mut self, hours: u32, rng: &mut Rng) {
+    fn generate_applications(&mut self, hours: u32, rng: &mut Rng) {
         let mut now = 0.0;
-        let mut first = ARRIVALS * STAY;
+        let mut first = ARRIVALS * MEAN_LIFETIME;
         while now < f64::from(hours) {
-            let ends = minutes(now + waits(STAY, rng));
-            self.events.push((minutes(now), Event::Comes(self.apps.len())));
-            self.events.push((ends.max(minutes(now) + 1), Event::Goes(self.apps.len())));
+            let ends = minutes(now + exponential(MEAN_LIFETIME, rng));
+            self.events.push((minutes(now), Event::AppCreated(self.apps.len())));
+            self.events.push((ends.max(minutes(now) + 1), Event::AppDeleted(self.apps.len())));
             self.apps.push(app(rng));
             first -= 1.0;
             if first <= 0.0 {
-                now += waits(1.0 / ARRIVALS, rng);
+                now += exponential(1.0 / ARRIVALS, rng);
             }
         }
         self.events.retain(|(at, _)| *at <= hours * HOUR);
@@ -141,18 +148,18 @@ impl Days {
 
     /// Generates repeated outages. `lasts` is the mean uptime in hours, `away` the range of the downtime in
     /// minutes.
-    fn interrupt(&mut self, hours: u32, lasts: f64, away: (u32, u32), rng: &mut Rng, of: [Event; 2]) {
-        let mut now = minutes(waits(lasts, rng));
+    fn generate_outages(&mut self, hours: u32, lasts: f64, away: (u32, u32), rng: &mut Rng, of: [Event; 2]) {
+        let mut now = minutes(exponential(lasts, rng));
         while now < hours * HOUR {
             let back = now + rng.u32(away.0..away.1);
             self.events.extend([(now, of[0]), (back, of[1])]);
-            now = back + 1 + minutes(waits(lasts, rng));
+            now = back + 1 + minutes(exponential(lasts, rng));
         }
     }
 }
 
 /// Draws an exponentially distributed waiting time.
-fn waits(mean: f64, rng: &mut Rng) -> f64 {
+fn exponential(mean: f64, rng: &mut Rng) -> f64 {
     -mean * (1.0 - rng.f64()).ln()
 }
 
@@ -176,7 +183,7 @@ fn app(rng: &mut Rng) -> App {
     let profiles =
         [Profile::Balanced, Profile::Balanced, Profile::Latency, Profile::Greenness, Profile::Cost];
     let peak = rng.u32(..24);
-    let service = |rng: &mut Rng| Kind {
+    let service = |rng: &mut Rng| ChurnService {
         replicas: rng.usize(1..=3),
         size: Resources::new(MilliCpu(rng.u64(1..=14) * 100), Bytes(rng.u64(1..=24) << 27)),
         limit: Micros::from_millis(rng.u64(2..=15)),

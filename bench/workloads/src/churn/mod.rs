@@ -12,23 +12,23 @@
 
 mod days;
 mod placers;
-mod play;
+mod run;
 mod state;
 
 use codeco_placement::rebalance::{Survey, lowest};
 
-use days::Days;
+use days::Timeline;
 use placers::{Codeco, Placer, baselines};
-use play::{Played, count, play};
+use run::{PlacerRun, count, run_placer};
 use state::State;
 
 /// CODECO's maximum moves per hour, as if `codeco rebalance --apply --moves 8` ran hourly.
 const MOVES: usize = 8;
 /// Factor by which the replay searches longer than CODECO does.
-const LONGER: u32 = 4;
+const REPLAY_SEARCH_FACTOR: u32 = 4;
 
 /// An error of a simulation, which indicates a bug in it.
-pub type Failed = Box<dyn std::error::Error + Send + Sync>;
+pub type ChurnError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The scores of one placer.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -44,36 +44,41 @@ pub struct Outcome {
 }
 
 /// Number of leading [`outcomes`] that are CODECO's.
-pub const OURS: usize = 2;
+pub const CODECO_VARIANTS: usize = 2;
 
 /// Runs all placers on the same events: CODECO, CODECO without moves, then the baselines. A rebalancing
 /// search takes `search_rounds` times a few milliseconds; a search of the replay takes several times as long.
 ///
 /// # Errors
 /// Fails if a placer's choice cannot be applied.
-pub fn outcomes(seed: u64, hours: u32, looks: u32) -> Result<Vec<Outcome>, Failed> {
-    let days = Days::new(seed, hours);
-    let ours: [_; OURS] = [MOVES, 0].map(|moves| Box::new(Codeco { moves, looks }) as Box<dyn Placer>);
+pub fn outcomes(seed: u64, hours: u32, search_rounds: u32) -> Result<Vec<Outcome>, ChurnError> {
+    let days = Timeline::new(seed, hours);
+    let ours: [_; CODECO_VARIANTS] =
+        [MOVES, 0].map(|moves| Box::new(Codeco { moves, search_rounds }) as Box<dyn Placer>);
     let all = ours.into_iter().chain(baselines(&State::new(&days), seed));
-    let played = all.map(|mut placer| play(&days, placer.as_mut())).collect::<Result<Vec<_>, _>>()?;
+    let played = all.map(|mut placer| run_placer(&days, placer.as_mut())).collect::<Result<Vec<_>, _>>()?;
     let mut regrets = vec![Vec::new(); played.len()];
-    for moment in 0..played[0].seen.len() {
+    for moment in 0..played[0].snapshots.len() {
         // If any placer left a replica without a node, objectives are not comparable. That case counts as a
         // miss instead.
-        let seen: Option<Vec<&Survey>> = played.iter().map(|played| played.seen[moment].as_ref()).collect();
+        let seen: Option<Vec<&Survey>> =
+            played.iter().map(|played| played.snapshots[moment].as_ref()).collect();
         let Some(seen) = seen else { continue };
-        let total = |survey: &&Survey| Ok(lowest(survey, 1, placers::looks(0))?.0);
-        let totals = seen.iter().map(total).collect::<Result<Vec<f64>, Failed>>()?;
+        let total = |survey: &&Survey| Ok(lowest(survey, 1, placers::progress_by_calls(0))?.0);
+        let totals = seen.iter().map(total).collect::<Result<Vec<f64>, ChurnError>>()?;
         // The replay starts from both CODECO's placement and the best baseline's, so that neither is
         // favoured.
-        let others = (OURS..seen.len()).min_by(|one, other| totals[*one].total_cmp(&totals[*other]));
+        let others =
+            (CODECO_VARIANTS..seen.len()).min_by(|one, other| totals[*one].total_cmp(&totals[*other]));
         let mut best = totals.iter().copied().fold(f64::INFINITY, f64::min);
         for from in std::iter::once(0).chain(others) {
-            best = best.min(lowest(seen[from], 1, placers::looks(looks * LONGER))?.1);
+            best = best.min(
+                lowest(seen[from], 1, placers::progress_by_calls(search_rounds * REPLAY_SEARCH_FACTOR))?.1,
+            );
         }
         regrets.iter_mut().zip(totals).for_each(|(of, total)| of.push((total / best - 1.0) * 100.0));
     }
-    let outcome = |(Played { name, misses, moves, .. }, regrets): (&Played, &Vec<f64>)| Outcome {
+    let outcome = |(PlacerRun { name, misses, moves, .. }, regrets): (&PlacerRun, &Vec<f64>)| Outcome {
         name,
         regret: regrets.iter().sum::<f64>() / count(regrets.len()).max(1.0),
         misses: *misses,
@@ -91,7 +96,7 @@ mod tests {
     fn everybody_sees_the_same_days_and_ours_serves_more_replicas_well() {
         // Without a search no replica moves, and the replay finds nothing better.
         let all = outcomes(1, 12, 0).unwrap();
-        let (ours, others) = all.split_at(OURS);
+        let (ours, others) = all.split_at(CODECO_VARIANTS);
         // Skip the first baseline, which also knows which services communicate.
         let others = &others[1..];
         let best = |of: fn(&Outcome) -> f64| others.iter().map(of).fold(f64::INFINITY, f64::min);

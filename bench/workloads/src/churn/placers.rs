@@ -2,13 +2,13 @@
 
 use codeco_placement::advice::Outlook;
 use codeco_placement::delay::Delay;
+use codeco_placement::joint_placement::place_jointly;
 use codeco_placement::rebalance::plan;
 use codeco_placement::score::{Partner, Site, rank_nodes};
-use codeco_placement::together::together;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{Micros, MilliWatts};
 
-use super::Failed;
+use super::ChurnError;
 use super::state::{Replica, State, name};
 use crate::policies::{
     BestFit, Cluster, DotProduct, KubeScheduler, Node, NodeId, Nomad, Peaks, Place, Pod, Policy, PowerModel,
@@ -20,10 +20,10 @@ pub(super) trait Placer {
     fn name(&self) -> &'static str;
 
     /// Returns the node for a replica, or `None` if no node has room.
-    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed>;
+    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, ChurnError>;
 
     /// Returns nodes for the replicas of a new application.
-    fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, Failed> {
+    fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, ChurnError> {
         let mut state = state.clone();
         let place = |replica: &usize| {
             state.replicas[*replica].at = self.place(&state, &state.replicas[*replica])?;
@@ -33,7 +33,7 @@ pub(super) trait Placer {
     }
 
     /// Returns better nodes for running replicas, in the order of the moves. Called once per hour.
-    fn moves(&mut self, _state: &State<'_>) -> Result<Vec<(usize, usize)>, Failed> {
+    fn moves(&mut self, _state: &State<'_>) -> Result<Vec<(usize, usize)>, ChurnError> {
         Ok(Vec::new())
     }
 }
@@ -43,7 +43,7 @@ pub(super) struct Codeco {
     /// Maximum moves per hour.
     pub(super) moves: usize,
     /// Length of the search for moves, in progress checks.
-    pub(super) looks: u32,
+    pub(super) search_rounds: u32,
 }
 
 impl Placer for Codeco {
@@ -51,7 +51,7 @@ impl Placer for Codeco {
         if self.moves == 0 { "codeco, nothing moved" } else { "codeco" }
     }
 
-    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed> {
+    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, ChurnError> {
         let sites = state.free().into_iter().enumerate().filter(|(node, _)| state.is_open(*node));
         let size = state.size(replica);
         let site = |(node, free)| {
@@ -88,12 +88,12 @@ impl Placer for Codeco {
         Ok(ranking.best().and_then(|best| usize::try_from(best.id.0).ok()))
     }
 
-    fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, Failed> {
+    fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, ChurnError> {
         let (mut state, mut failed) = (state.clone(), None);
         let services = |replica: &usize| &state.days.apps[state.replicas[*replica].app].services;
         let talks = replicas.iter().map(|replica| services(replica).len() > 1);
         let talks: Vec<bool> = talks.collect();
-        let places = together(
+        let places = place_jointly(
             replicas.len(),
             |at| talks[at],
             |at, places: &[Option<usize>]| {
@@ -108,12 +108,12 @@ impl Placer for Codeco {
         failed.map_or(Ok(places), Err)
     }
 
-    fn moves(&mut self, state: &State<'_>) -> Result<Vec<(usize, usize)>, Failed> {
+    fn moves(&mut self, state: &State<'_>) -> Result<Vec<(usize, usize)>, ChurnError> {
         if self.moves == 0 {
             return Ok(Vec::new());
         }
         let (survey, numbers) = state.survey()?;
-        let plan = plan(&survey, self.moves, 1, looks(self.looks))?;
+        let plan = plan(&survey, self.moves, 1, progress_by_calls(self.search_rounds))?;
         let number = |step: &codeco_placement::rebalance::Step| {
             let at = survey.running.iter().position(|running| running.replica == step.replica)?;
             Some((numbers[at], usize::try_from(step.to.0.0).ok()?))
@@ -123,7 +123,7 @@ impl Placer for Codeco {
 }
 
 /// Returns a progress callback that ends a search after `most` calls.
-pub(super) fn looks(most: u32) -> impl FnMut() -> f64 {
+pub(super) fn progress_by_calls(most: u32) -> impl FnMut() -> f64 {
     let mut looks = 0;
     move || {
         looks += 1;
@@ -132,7 +132,7 @@ pub(super) fn looks(most: u32) -> impl FnMut() -> f64 {
 }
 
 /// Converts the free resources of available nodes, and the replica, to the types that policies use.
-fn known(state: &State<'_>, replica: &Replica) -> Result<(Cluster, Pod), Failed> {
+fn policy_input(state: &State<'_>, replica: &Replica) -> Result<(Cluster, Pod), ChurnError> {
     let amount = |of: u64| u32::try_from(of).unwrap_or(u32::MAX);
     let pod = |replica: &Replica| {
         let size = state.size(replica);
@@ -155,15 +155,15 @@ fn known(state: &State<'_>, replica: &Replica) -> Result<(Cluster, Pod), Failed>
 }
 
 /// Adapts a policy, which knows only the free resources of nodes, to a placer.
-struct Known(Box<dyn Policy>);
+struct PolicyPlacer(Box<dyn Policy>);
 
-impl Placer for Known {
+impl Placer for PolicyPlacer {
     fn name(&self) -> &'static str {
         self.0.name()
     }
 
-    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed> {
-        let (cluster, pod) = known(state, replica)?;
+    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, ChurnError> {
+        let (cluster, pod) = policy_input(state, replica)?;
         Ok(self.0.choose(&cluster, &pod).map(|place| place.node.index()))
     }
 }
@@ -185,13 +185,13 @@ impl Placer for Affinity {
         "kube-scheduler with affinity"
     }
 
-    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, Failed> {
-        let (cluster, pod) = known(state, replica)?;
+    fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, ChurnError> {
+        let (cluster, pod) = policy_input(state, replica)?;
         let site = |node: usize| state.days.machines[node].site;
         let beside = |node: NodeId| {
             state.partners(replica).filter(|(at, _)| site(*at) == site(node.index())).count() as u64
         };
-        let open = || cluster.open(&pod).map(|(node, _)| beside(node));
+        let open = || cluster.feasible(&pod).map(|(node, _)| beside(node));
         let (least, most) = (open().min().unwrap_or(0), open().max().unwrap_or(0));
         let place = self.free.choose_with(&cluster, &pod, |node, free| {
             let affinity = (100 * (beside(node) - least)).checked_div(most - least).unwrap_or(0);
@@ -227,6 +227,6 @@ pub(super) fn baselines(state: &State<'_>, seed: u64) -> Vec<Box<dyn Placer>> {
         free: KubeScheduler::new(Scorer::LeastAllocated, seed),
         balanced: KubeScheduler::new(Scorer::BalancedAllocation, seed),
     };
-    let known = policies.into_iter().map(|policy| Box::new(Known(policy)) as Box<dyn Placer>);
+    let known = policies.into_iter().map(|policy| Box::new(PolicyPlacer(policy)) as Box<dyn Placer>);
     std::iter::once(Box::new(affinity) as Box<dyn Placer>).chain(known).collect()
 }

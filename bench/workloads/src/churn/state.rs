@@ -3,15 +3,15 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::rebalance::{Group, Line, Place, Running, Survey};
-use codeco_placement::usual::{Sums, Usual};
+use codeco_placement::rebalance::{Survey, SurveyChannel, SurveyNode, SurveyReplica, SurveyService};
+use codeco_placement::score_scale::{ClusterTotals, ScoreScale};
 use codeco_protocol::ids::{AppUid, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
 use codeco_protocol::units::Micros;
 
-use super::Failed;
-use super::days::{Days, Event};
+use super::ChurnError;
+use super::days::{Event, Timeline};
 
 /// A desired replica.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,35 +26,35 @@ pub(super) struct Replica {
 /// The cluster at one point in time.
 #[derive(Debug, Clone)]
 pub(super) struct State<'a> {
-    pub(super) days: &'a Days,
+    pub(super) days: &'a Timeline,
     pub(super) replicas: Vec<Replica>,
     lost: BTreeSet<usize>,
     cut: BTreeSet<usize>,
 }
 
 impl<'a> State<'a> {
-    pub(super) fn new(days: &'a Days) -> Self {
+    pub(super) fn new(days: &'a Timeline) -> Self {
         Self { days, replicas: Vec::new(), lost: BTreeSet::new(), cut: BTreeSet::new() }
     }
 
-    pub(super) fn happens(&mut self, event: Event) {
+    pub(super) fn apply_event(&mut self, event: Event) {
         match event {
-            Event::Comes(app) => {
+            Event::AppCreated(app) => {
                 for (service, kind) in self.days.apps[app].services.iter().enumerate() {
                     let new =
                         (0..).take(kind.replicas).map(|index| Replica { app, service, index, at: None });
                     self.replicas.extend(new);
                 }
             }
-            Event::Goes(app) => self.replicas.retain(|replica| replica.app != app),
-            Event::Fails(node) => {
+            Event::AppDeleted(app) => self.replicas.retain(|replica| replica.app != app),
+            Event::NodeFailed(node) => {
                 self.lost.insert(node);
                 self.replicas.iter_mut().filter(|r| r.at == Some(node)).for_each(|r| r.at = None);
             }
-            Event::Returns(node) => drop(self.lost.remove(&node)),
-            Event::Cut(site) => drop(self.cut.insert(site)),
-            Event::Healed(site) => drop(self.cut.remove(&site)),
-            Event::Hour | Event::Judged => {}
+            Event::NodeRecovered(node) => drop(self.lost.remove(&node)),
+            Event::SiteCut(site) => drop(self.cut.insert(site)),
+            Event::SiteHealed(site) => drop(self.cut.remove(&site)),
+            Event::Hour | Event::Evaluate => {}
         }
     }
 
@@ -68,9 +68,9 @@ impl<'a> State<'a> {
     }
 
     /// Puts a replica on the node that a placer chose.
-    pub(super) fn put(&mut self, replica: usize, node: usize, who: &str) -> Result<(), Failed> {
+    pub(super) fn put(&mut self, replica: usize, node: usize, placer: &str) -> Result<(), ChurnError> {
         if !self.is_open(node) || !self.size(&self.replicas[replica]).fits_in(&self.free()[node]) {
-            return Err(format!("{who} overfills node {node}, or cannot reach it").into());
+            return Err(format!("{placer} overfills node {node}, or cannot reach it").into());
         }
         self.replicas[replica].at = Some(node);
         Ok(())
@@ -120,29 +120,29 @@ impl<'a> State<'a> {
 
     /// Returns the state as a lead would report it, and for each replica in the survey its index in
     /// `replicas`. Unreachable replicas cannot be moved.
-    pub(super) fn survey(&self) -> Result<(Survey, Vec<usize>), Failed> {
+    pub(super) fn survey(&self) -> Result<(Survey, Vec<usize>), ChurnError> {
         self.survey_of(|node| self.is_open(node))
     }
 
     /// Returns the average contribution of one replica, over all desired replicas.
-    pub(super) fn usual(&self) -> Result<Usual, Failed> {
+    pub(super) fn usual(&self) -> Result<ScoreScale, ChurnError> {
         let mut state = self.clone();
         // Their placement does not matter.
         state.replicas.iter_mut().for_each(|replica| replica.at = Some(0));
-        Ok(Sums::from(&state.foreseen()?).usual())
+        Ok(ClusterTotals::from(&state.clairvoyant_survey()?).score_scale())
     }
 
     /// Returns the survey for the clairvoyant replay. It knew which sites would be cut off, so only failed
     /// nodes are unavailable.
-    pub(super) fn foreseen(&self) -> Result<Survey, Failed> {
+    pub(super) fn clairvoyant_survey(&self) -> Result<Survey, ChurnError> {
         Ok(self.survey_of(|node| !self.lost.contains(&node))?.0)
     }
 
-    fn survey_of(&self, is_open: impl Fn(usize) -> bool) -> Result<(Survey, Vec<usize>), Failed> {
+    fn survey_of(&self, is_open: impl Fn(usize) -> bool) -> Result<(Survey, Vec<usize>), ChurnError> {
         let mut survey = Survey::default();
         let nodes = self.days.machines.len();
         for (node, (machine, free)) in self.days.machines.iter().zip(self.free()).enumerate() {
-            survey.places.push(Place {
+            survey.nodes.push(SurveyNode {
                 id: MemberId(node as u128),
                 name: NodeName::new(name(node))?,
                 capacity: machine.capacity.clone(),
@@ -151,7 +151,7 @@ impl<'a> State<'a> {
                 price: Some(machine.price),
                 zone: None,
                 drained: false,
-                ahead: None,
+                forecast: None,
             });
         }
         let mut groups = BTreeMap::new();
@@ -161,20 +161,20 @@ impl<'a> State<'a> {
             let group = match groups.entry((replica.app, replica.service)) {
                 Entry::Occupied(group) => *group.get(),
                 Entry::Vacant(entry) => {
-                    survey.groups.push(Group {
+                    survey.services.push(SurveyService {
                         app: ("churn".parse()?, format!("app-{}", replica.app).parse()?),
                         weighing: self.days.apps[replica.app].profile.into(),
                         nodes: (0..nodes).map(&is_open).collect(),
                         per_node: None,
                         per_zone: None,
                     });
-                    *entry.insert(survey.groups.len() - 1)
+                    *entry.insert(survey.services.len() - 1)
                 }
             };
-            survey.running.push(Running {
+            survey.running.push(SurveyReplica {
                 replica: id(replica)?,
                 token: TOKEN,
-                group,
+                service: group,
                 at,
                 resources: self.size(replica).clone(),
                 may_move: is_open(at),
@@ -184,7 +184,7 @@ impl<'a> State<'a> {
         for ((app, service), one) in &groups {
             if let Some(other) = groups.get(&(*app, service + 1)) {
                 let limit = Some(self.days.apps[*app].services[service + 1].limit);
-                survey.lines.push(Line { one: *one, other: *other, limit, assured: false });
+                survey.channels.push(SurveyChannel { one: *one, other: *other, limit, assured: false });
             }
         }
         let delay = |at: usize| Some(self.days.delay(at / nodes, at % nodes));
@@ -205,7 +205,7 @@ pub(super) fn name(node: usize) -> String {
     format!("node-{node}")
 }
 
-fn id(replica: &Replica) -> Result<ReplicaId, Failed> {
+fn id(replica: &Replica) -> Result<ReplicaId, ChurnError> {
     let service = ServiceName::new(format!("service-{}", replica.service))?;
     Ok(ReplicaId { app: AppUid(replica.app as u128), service, index: replica.index })
 }

@@ -23,7 +23,7 @@ const SOLAR: f64 = 0.25;
 
 /// A pod and its lifetime.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Day {
+pub struct TimedPod {
     /// The step at which the pod arrives.
     pub from: u32,
     /// The step at which the pod ends.
@@ -31,14 +31,14 @@ pub struct Day {
     /// The pod's requests.
     pub pod: Pod,
     /// Peak usage as a fraction of the request, up to 1.2.
-    pub uses: f64,
+    pub peak_usage: f64,
 }
 
 /// Pods in order of arrival, and the length of the run.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Days {
+pub struct PodSchedule {
     /// The pods.
-    pub pods: Vec<Day>,
+    pub pods: Vec<TimedPod>,
     /// Number of five-minute steps. The first day is a warm-up and is not counted.
     pub steps: u32,
 }
@@ -73,7 +73,7 @@ fn wave(step: u32) -> f64 {
 
 /// Generates pods for a fleet for `days` days, plus one day of warm-up.
 #[must_use]
-pub fn days(fleet: &Fleet, days: u32, seed: u64) -> Days {
+pub fn days(fleet: &Fleet, days: u32, seed: u64) -> PodSchedule {
     let mut random = fastrand::Rng::with_seed(seed);
     let steps = (days + 1) * DAY;
     let all: f64 = fleet.servers.iter().map(|server| f64::from(server.node.cpu)).sum();
@@ -93,10 +93,10 @@ pub fn days(fleet: &Fleet, days: u32, seed: u64) -> Days {
             #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
             let (cpu, memory, lasts) = (cpu as u32, memory as u32, (hours * f64::from(HOUR)).ceil() as u32);
             let pod = Pod { cpu, memory, ..Pod::default() };
-            pods.push(Day { from, to: from + lasts, pod, uses: 0.3 + 0.9 * random.f64() });
+            pods.push(TimedPod { from, to: from + lasts, pod, peak_usage: 0.3 + 0.9 * random.f64() });
         }
     }
-    Days { pods, steps }
+    PodSchedule { pods, steps }
 }
 
 /// Runs a policy on the pods. It may move `budget` pods per hour. A pod that finds no room is dropped.
@@ -104,9 +104,9 @@ pub fn days(fleet: &Fleet, days: u32, seed: u64) -> Days {
 /// # Panics
 /// Panics if the policy chooses a place without enough room.
 #[must_use]
-pub fn play(fleet: &Fleet, days: &Days, policy: &mut dyn Policy, budget: usize) -> Totals {
+pub fn run_policy(fleet: &Fleet, days: &PodSchedule, policy: &mut dyn Policy, budget: usize) -> Totals {
     let mut cluster = fleet.cluster();
-    let mut running: Vec<(Day, Place)> = Vec::new();
+    let mut running: Vec<(TimedPod, Place)> = Vec::new();
     let mut coming = days.pods.iter().peekable();
     let mut measured = vec![0.0; fleet.servers.len()];
     let (mut totals, mut asked, mut lost, mut used, mut over) = (Totals::default(), 0.0, 0.0, 0.0, 0.0);
@@ -133,7 +133,7 @@ pub fn play(fleet: &Fleet, days: &Days, policy: &mut dyn Policy, budget: usize) 
         let mut loads = vec![0.0; fleet.servers.len()];
         let mut awake = vec![false; fleet.servers.len()];
         let busy = 0.75 + 0.25 * wave(step);
-        let load = |day: &Day| f64::from(day.pod.cpu) * day.uses * busy;
+        let load = |day: &TimedPod| f64::from(day.pod.cpu) * day.peak_usage * busy;
         if step % HOUR == 0 {
             let places: Vec<(Pod, Place)> = running.iter().map(|(day, place)| (day.pod, *place)).collect();
             for (number, place) in policy.rearrange(&cluster, &places, budget).into_iter().take(budget) {

@@ -9,5 +9,5 @@ mod fleet;
 #[cfg(test)]
 mod tests;
 
-pub use days::{Day, Days, Totals, days, play};
+pub use days::{PodSchedule, TimedPod, Totals, days, run_policy};
 pub use fleet::{Fleet, Server, cells, fleet, parse};

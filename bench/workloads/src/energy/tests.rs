@@ -1,3 +1,5 @@
+//! Tests of the energy workload.
+
 use super::*;
 use crate::policies::{KubeScheduler, PowerModel, Scorer, Watts};
 
@@ -24,12 +26,12 @@ fn pods_that_are_kept_together_draw_less_than_those_that_are_spread() {
     let text = format!("{HEAD}\n\"May 1, 2019\",1,64,\"2,000,000\",200,40,10000\n");
     let mut fleet = fleet(&parse(&text).unwrap(), 6, 10, 1);
     let days = days(&fleet, 1, 1);
-    let spread = play(&fleet, &days, &mut KubeScheduler::new(Scorer::LeastAllocated, 1), 10);
-    let kept = play(&fleet, &days, &mut Watts::moving(fleet.curves()), 10);
+    let spread = run_policy(&fleet, &days, &mut KubeScheduler::new(Scorer::LeastAllocated, 1), 10);
+    let kept = run_policy(&fleet, &days, &mut Watts::moving(fleet.curves()), 10);
     assert!(kept.energy < 0.8 * spread.energy, "{kept:?} {spread:?}");
     assert!(kept.carbon > 0.0 && kept.moves > 0 && spread.moves == 0, "{kept:?} {spread:?}");
     assert!(kept.unplaced <= spread.unplaced, "{kept:?} {spread:?}");
     fleet.is_always_on = true;
-    let on = play(&fleet, &days, &mut Watts::moving(fleet.curves()), 10);
+    let on = run_policy(&fleet, &days, &mut Watts::moving(fleet.curves()), 10);
     assert!(on.energy > kept.energy, "{on:?} {kept:?}");
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use codeco_solver::Problem;
 
 pub use cases::case;
-pub use planted::{Planted, planted};
+pub use planted::{PlantedSolution, planted};
 pub use program::program;
 
 /// A problem and its initial placement.
@@ -23,7 +23,8 @@ pub struct Case {
     pub before: Vec<u32>,
 }
 
-/// Lowest costs of [`case`]s, by seed, as `bench/workloads/optima/prove.py` has proven them: lines of `seed,cost`.
+/// Lowest costs of [`case`]s, by seed, as `bench/workloads/optima/prove.py` has proven them: lines of
+/// `seed,cost`.
 const OPTIMA: &str = include_str!("optima.csv");
 
 /// Returns the seed and optimal cost of each [`case`] whose optimum has been proven.

@@ -11,7 +11,7 @@ use super::Case;
 
 /// The kind of planted solution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Planted {
+pub enum PlantedSolution {
     /// Replicas fill each node up to its safe capacity. Any cost means that a node is fuller than that.
     Packing,
     /// Services communicate only within their community, which fits in one cluster. Any cost means that two
@@ -27,7 +27,7 @@ const SAFE: u32 = 1_000;
 /// Returns a problem on `nodes` nodes that has a zero-cost solution, with the replicas scattered at random.
 /// `load` is the percentage of each node's safe capacity that the solution uses.
 #[must_use]
-pub fn planted(kind: Planted, nodes: usize, load: u32, seed: u64) -> Case {
+pub fn planted(kind: PlantedSolution, nodes: usize, load: u32, seed: u64) -> Case {
     let mut rng = Rng::with_seed(seed ^ 0x706c_616e_7465_6400);
     let resource = Resource { transient: false, weight: 1 };
     let mut problem = Problem { resources: vec![resource; 2], ..Problem::default() };
@@ -53,8 +53,8 @@ pub fn planted(kind: Planted, nodes: usize, load: u32, seed: u64) -> Case {
             home.push(node as u32);
         }
     }
-    if kind == Planted::Communities {
-        talk(&mut problem, &home, &mut rng);
+    if kind == PlantedSolution::Communities {
+        add_channels(&mut problem, &home, &mut rng);
         let cluster = |at: usize| at / CLUSTER;
         problem.delays = (0..nodes * nodes)
             .map(|at| u32::from(cluster(at / nodes) != cluster(at % nodes)) * 100)
@@ -65,7 +65,7 @@ pub fn planted(kind: Planted, nodes: usize, load: u32, seed: u64) -> Case {
 }
 
 /// Adds channels from each service to up to two earlier services in its cluster.
-fn talk(problem: &mut Problem, home: &[u32], rng: &mut Rng) {
+fn add_channels(problem: &mut Problem, home: &[u32], rng: &mut Rng) {
     let cluster = |service: usize| home[service] as usize / CLUSTER;
     for service in 0..home.len() {
         let first = (0..service).find(|other| cluster(*other) == cluster(service)).unwrap_or(service);

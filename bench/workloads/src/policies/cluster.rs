@@ -193,7 +193,7 @@ impl Cluster {
     }
 
     /// Returns all nodes that have room for a pod.
-    pub fn open(&self, pod: &Pod) -> impl Iterator<Item = (NodeId, &State)> {
+    pub fn feasible(&self, pod: &Pod) -> impl Iterator<Item = (NodeId, &State)> {
         (0..).map(NodeId).zip(&self.nodes).filter(|(_, state)| state.fits(pod))
     }
 

@@ -142,7 +142,7 @@ impl Policy for Fgd {
         let gains = self.gains.entry(*pod).or_default();
         gains.resize(cluster.nodes().len(), None);
         let mut best: Option<(f64, Place)> = None;
-        for (node, state) in cluster.open(pod) {
+        for (node, state) in cluster.feasible(pod) {
             let known = &mut gains[node.index()];
             let Gain { gpus, gain, .. } = match known {
                 Some(known) if known.revision == state.revision => *known,

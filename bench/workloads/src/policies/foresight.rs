@@ -10,19 +10,19 @@ use super::{Cluster, GPUS_MAX, NodeId, Place, Pod, Policy, State, WHOLE_GPU};
 const RUNS: usize = 16;
 const RUN_LENGTH: usize = 100;
 /// Size of the sample of past pods.
-const REMEMBERED: usize = 4096;
+const SAMPLE_SIZE: usize = 4096;
 /// Prices are recomputed after this many pods.
 const PRICED_EVERY: u64 = 100;
 /// The saving required to open an empty node, in thousandths of a GPU. At zero, empty nodes are opened for
 /// differences that are only noise. At a whole GPU, packing is as bad as without foresight.
-const OPENING: f64 = 100.0;
+const OPENING_COST: f64 = 100.0;
 
 /// The cache key for a node's value: free CPU, and the sorted free GPU shares.
 type Key = (u32, [u16; GPUS_MAX]);
 
 /// The cached best GPUs and cost of a node for one kind of pod.
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct CachedCost {
     revision: u32,
     gpus: u16,
     cost: f64,
@@ -53,7 +53,7 @@ pub struct Foresight {
     prices: Vec<(Pod, f64)>,
     leftovers: HashMap<Key, f64>,
     rooms: HashMap<Key, f64>,
-    known: BTreeMap<Pod, Vec<Option<Known>>>,
+    cache: BTreeMap<Pod, Vec<Option<CachedCost>>>,
 }
 
 impl Foresight {
@@ -69,15 +69,15 @@ impl Foresight {
             prices: Vec::new(),
             leftovers: HashMap::new(),
             rooms: HashMap::new(),
-            known: BTreeMap::new(),
+            cache: BTreeMap::new(),
         }
     }
 
     /// Adds a pod to the sample, so that every pod seen is equally likely to be in it (Vitter, «Random
     /// sampling with a reservoir», 1985).
-    fn see(&mut self, pod: Pod) {
+    fn add_to_sample(&mut self, pod: Pod) {
         self.seen += 1;
-        if self.sample.len() < REMEMBERED {
+        if self.sample.len() < SAMPLE_SIZE {
             self.sample.push(pod);
         } else if let Ok(at) = usize::try_from(self.random.u64(..self.seen))
             && let Some(old) = self.sample.get_mut(at)
@@ -121,13 +121,13 @@ impl Foresight {
             });
             let count = count + rivals.map(|(_, count)| count).sum::<u32>();
             let rooms = cluster.nodes().iter().map(|state| room(state, pod)).sum();
-            let come = more_than(rooms, f64::from(count) * free / asked.max(1.0));
+            let come = poisson_tail(rooms, f64::from(count) * free / asked.max(1.0));
             let price = f64::from(pod.gpu_total()) * come;
             (rooms > 0 && price > 0.0).then_some((*pod, price))
         };
         self.prices = counts.iter().filter_map(price).collect();
         self.rooms.clear();
-        self.known.clear();
+        self.cache.clear();
     }
 
     /// Returns a node's value: its room at current prices, minus its expected leftover.
@@ -145,13 +145,13 @@ impl Foresight {
         room - leftover
     }
 
-    fn look(&mut self, state: &State, pod: &Pod) -> Known {
-        let before = self.value(state) + if state.pods == 0 { OPENING } else { 0.0 };
-        let mut best = Known { revision: state.revision, gpus: 0, cost: f64::INFINITY };
+    fn evaluate(&mut self, state: &State, pod: &Pod) -> CachedCost {
+        let before = self.value(state) + if state.pods == 0 { OPENING_COST } else { 0.0 };
+        let mut best = CachedCost { revision: state.revision, gpus: 0, cost: f64::INFINITY };
         for gpus in choices(state, pod) {
             let cost = before - self.value(&state.with(pod, gpus));
             if cost < best.cost {
-                best = Known { gpus, cost, ..best };
+                best = CachedCost { gpus, cost, ..best };
             }
         }
         best
@@ -181,7 +181,7 @@ fn leftover(state: &State, runs: &[Vec<Pod>]) -> f64 {
             if all == 0 {
                 break;
             }
-            if pod.cpu <= cpu && pod.gpu_total() <= all && take(gpus, pod) {
+            if pod.cpu <= cpu && pod.gpu_total() <= all && allocate(gpus, pod) {
                 cpu -= pod.cpu;
                 all -= pod.gpu_total();
             }
@@ -194,7 +194,7 @@ fn leftover(state: &State, runs: &[Vec<Pod>]) -> f64 {
 }
 
 /// Allocates the tightest-fitting GPUs to a pod. Returns `false` if there are too few.
-fn take(gpus: &mut [u16], pod: &Pod) -> bool {
+fn allocate(gpus: &mut [u16], pod: &Pod) -> bool {
     let open = gpus.iter_mut().filter(|free| **free >= pod.gpu_share);
     if pod.gpus == 1 {
         let tightest = open.min_by_key(|free| **free);
@@ -210,7 +210,7 @@ fn take(gpus: &mut [u16], pod: &Pod) -> bool {
 }
 
 /// Returns the Poisson probability of at least `count` events when `mean` are expected.
-fn more_than(count: u32, mean: f64) -> f64 {
+fn poisson_tail(count: u32, mean: f64) -> f64 {
     let (count, spread) = (f64::from(count), mean.sqrt());
     if count > mean + 8.0 * spread + 10.0 {
         return 0.0;
@@ -234,7 +234,7 @@ impl Policy for Foresight {
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
         let kind = Pod { memory: 0, ..*pod };
-        self.see(kind);
+        self.add_to_sample(kind);
         let draws = self.seen >= self.draw_at;
         if draws {
             // Redraw whenever the number of pods seen has doubled.
@@ -244,19 +244,19 @@ impl Policy for Foresight {
         if draws || self.seen.is_multiple_of(PRICED_EVERY) {
             self.price(cluster);
         }
-        let mut known = self.known.remove(&kind).unwrap_or_default();
+        let mut known = self.cache.remove(&kind).unwrap_or_default();
         known.resize(cluster.nodes().len(), None);
         let mut best: Option<(f64, Place)> = None;
-        for (node, state) in cluster.open(pod) {
-            let Known { gpus, cost, .. } = match known[node.index()] {
+        for (node, state) in cluster.feasible(pod) {
+            let CachedCost { gpus, cost, .. } = match known[node.index()] {
                 Some(known) if known.revision == state.revision => known,
-                _ => *known[node.index()].insert(self.look(state, &kind)),
+                _ => *known[node.index()].insert(self.evaluate(state, &kind)),
             };
             if best.is_none_or(|(lowest, _)| cost < lowest) {
                 best = Some((cost, Place { node: NodeId(node.0), gpus }));
             }
         }
-        self.known.insert(kind, known);
+        self.cache.insert(kind, known);
         best.map(|(_, place)| place)
     }
 }
@@ -268,10 +268,10 @@ mod tests {
 
     #[test]
     fn poissons_tail_is_right_near_its_mean_and_far_from_it() {
-        assert!((more_than(1, 2.0) - (1.0 - f64::exp(-2.0))).abs() < 1e-12);
-        assert!((more_than(100, 100.0) - 0.513).abs() < 1e-3);
-        assert!(more_than(1000, 100.0) < 1e-12 && more_than(10, 100.0) > 0.999_999);
-        assert!(more_than(3, 0.0) < 1e-12);
+        assert!((poisson_tail(1, 2.0) - (1.0 - f64::exp(-2.0))).abs() < 1e-12);
+        assert!((poisson_tail(100, 100.0) - 0.513).abs() < 1e-3);
+        assert!(poisson_tail(1000, 100.0) < 1e-12 && poisson_tail(10, 100.0) > 0.999_999);
+        assert!(poisson_tail(3, 0.0) < 1e-12);
     }
 
     #[test]

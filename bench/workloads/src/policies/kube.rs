@@ -48,7 +48,7 @@ impl KubeScheduler {
     ) -> Option<Place> {
         let mut best: Option<(u64, NodeId)> = None;
         let mut equals = 0;
-        for (node, state) in cluster.open(pod) {
+        for (node, state) in cluster.feasible(pod) {
             let score = self.score(state, pod) + others(node, state);
             match best {
                 Some((highest, _)) if score < highest => continue,

@@ -53,7 +53,7 @@ pub trait Policy {
 /// Returns the feasible node with the highest score, and its best-fitting GPUs. The first node wins a tie.
 fn highest(cluster: &Cluster, pod: &Pod, score: impl Fn(&State) -> f64) -> Option<Place> {
     let mut best: Option<(f64, NodeId)> = None;
-    for (node, state) in cluster.open(pod) {
+    for (node, state) in cluster.feasible(pod) {
         let score = score(state);
         if best.is_none_or(|(highest, _)| score > highest) {
             best = Some((score, node));

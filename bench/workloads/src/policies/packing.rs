@@ -14,7 +14,7 @@ fn asked(pod: &Pod) -> Amounts {
 }
 
 /// Returns a node's capacity.
-fn has(state: &State) -> Amounts {
+fn capacity(state: &State) -> Amounts {
     [state.node.cpu, state.node.memory, u32::from(state.node.gpus) * u32::from(WHOLE_GPU)].map(f64::from)
 }
 
@@ -23,7 +23,7 @@ fn largest(cluster: &Cluster) -> Amounts {
     cluster
         .nodes()
         .iter()
-        .map(has)
+        .map(capacity)
         .fold([0.0; 3], |most, has| std::array::from_fn(|of| has[of].max(most[of])))
 }
 
@@ -97,7 +97,7 @@ impl Policy for DotProduct {
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
         let (largest, asked) = (largest(cluster), asked(pod));
         highest(cluster, pod, |state| {
-            let whole = if self.is_released { largest } else { has(state) };
+            let whole = if self.is_released { largest } else { capacity(state) };
             let (free, asked) = (shares(free(state), whole), shares(asked, whole));
             let products = std::array::from_fn(|of| free[of] * asked[of]);
             if self.is_released { released(products) } else { products.iter().sum() }

@@ -2,7 +2,8 @@
 
 use super::{Cluster, Place, Pod, Policy, tightest};
 
-/// Power of a node as k0 + k1 · e^(k2 · utilisation), with the utilisation in per cent and k0 and k1 in watts.
+/// Power of a node as k0 + k1 · e^(k2 · utilisation), with the utilisation in per cent and k0 and k1 in
+/// watts.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct PowerModel {
     /// The constant term. It does not affect any choice.
@@ -53,7 +54,7 @@ impl Policy for Peaks {
     }
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
-        let rises = cluster.open(pod).map(|(node, state)| {
+        let rises = cluster.feasible(pod).map(|(node, state)| {
             let load = self.loads.get(node.index()).copied().unwrap_or_else(|| state.in_use()[0]);
             let more = f64::from(pod.cpu) / f64::from(state.node.cpu.max(1));
             let model = self.models.get(node.index()).copied().unwrap_or_default();

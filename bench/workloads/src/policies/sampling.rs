@@ -4,7 +4,7 @@ use super::{Cluster, NodeId, Place, Pod, Policy, State, tightest};
 
 /// Returns up to `count` random nodes with room, in random order.
 fn sample(cluster: &Cluster, pod: &Pod, count: usize, random: &mut fastrand::Rng) -> Vec<NodeId> {
-    let mut open: Vec<_> = cluster.open(pod).map(|(node, _)| node).collect();
+    let mut open: Vec<_> = cluster.feasible(pod).map(|(node, _)| node).collect();
     let count = count.min(open.len());
     for at in 0..count {
         let other = random.usize(at..open.len());

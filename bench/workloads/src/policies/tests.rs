@@ -1,3 +1,5 @@
+//! Tests of the placement policies that benchmarks compare.
+
 use super::*;
 
 fn node(cpu: u32, gpus: u8) -> Node {
@@ -46,7 +48,7 @@ fn every_policy_places_a_pod_as_long_as_there_is_room_and_never_after() {
         let mut refused = 0;
         for (at, pod) in pods.iter().enumerate() {
             let place = policy.choose(&cluster, pod);
-            assert_eq!(place.is_some(), cluster.open(pod).next().is_some(), "{}", policy.name());
+            assert_eq!(place.is_some(), cluster.feasible(pod).next().is_some(), "{}", policy.name());
             match place {
                 Some(place) => {
                     cluster.place(pod, place).unwrap();

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use super::{Cluster, NodeId, Place, Pod, Policy, PowerModel, State, tightest};
 
 /// The typical CPU load of a node, as a share of its capacity.
-const USED: f64 = 0.5;
+const TYPICAL_LOAD: f64 = 0.5;
 /// The relative saving required to move a pod whose node stays awake.
-const WORTH: f64 = 0.1;
+const SAVING_MIN: f64 = 0.1;
 
 /// Moves, each as the index of a pod and its new place.
 type Moves = Vec<(usize, Place)>;
@@ -95,7 +95,7 @@ impl Watts {
             if self.are_awake {
                 curve.model().rise(100.0 * load(state), 100.0 * (load(state) + share))
             } else {
-                curve.power(USED) * share
+                curve.power(TYPICAL_LOAD) * share
             }
         })
     }
@@ -107,7 +107,7 @@ impl Watts {
         pod: &Pod,
         may: impl Fn(NodeId, Rank) -> bool,
     ) -> Option<(Rank, NodeId)> {
-        let ranks = cluster.open(pod).map(|(node, state)| {
+        let ranks = cluster.feasible(pod).map(|(node, state)| {
             (Rank { charge: self.charge(node, state, pod), sleeps: state.pods == 0 }, node)
         });
         let ranks = ranks.filter(|(rank, node)| may(*node, *rank));
@@ -116,7 +116,7 @@ impl Watts {
 
     /// Returns the watts saved by moving all pods of a node to other awake nodes, and the moves. Returns
     /// `None` if the pods do not fit.
-    fn empty(
+    fn plan_emptying(
         &self,
         cluster: &Cluster,
         from: NodeId,
@@ -150,7 +150,7 @@ impl Watts {
             let now = self.charge(place.node, &cluster.nodes()[place.node.index()], pod);
             let may = |node: NodeId, rank: Rank| node != place.node && !rank.sleeps;
             let (rank, node) = self.cheapest(cluster, pod, may)?;
-            (rank.charge < (1.0 - WORTH) * now).then_some((now - rank.charge, node))
+            (rank.charge < (1.0 - SAVING_MIN) * now).then_some((now - rank.charge, node))
         };
         let gains = running.iter().enumerate().filter(|(number, _)| !moved.contains(number));
         let mut gains: Vec<(f64, usize)> = gains
@@ -213,7 +213,7 @@ impl Policy for Watts {
                 let here = running.iter().enumerate().filter(|(_, (_, place))| place.node == node);
                 let mut pods: Vec<_> = here.map(|(number, (pod, place))| (number, *pod, *place)).collect();
                 pods.sort_by_key(|(number, pod, _)| (std::cmp::Reverse(pod.cpu), *number));
-                let Some((saved, moves)) = self.empty(&cluster, node, &pods) else { continue };
+                let Some((saved, moves)) = self.plan_emptying(&cluster, node, &pods) else { continue };
                 #[allow(clippy::cast_precision_loss)]
                 let each = saved / count as f64;
                 if saved > 0.0 && best.as_ref().is_none_or(|(most, _, _)| each > *most) {

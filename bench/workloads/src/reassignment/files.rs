@@ -137,7 +137,7 @@ impl<'a> Numbers<'a> {
         Self { path, lines: text.lines().enumerate(), line: 1, words: "".split_ascii_whitespace() }
     }
 
-    fn word(&mut self) -> Option<&'a str> {
+    fn next_token(&mut self) -> Option<&'a str> {
         loop {
             if let Some(word) = self.words.next() {
                 return Some(word);
@@ -148,9 +148,9 @@ impl<'a> Numbers<'a> {
     }
 
     fn next(&mut self, what: &dyn fmt::Display) -> Result<u32, FileError> {
-        let word = self.word();
+        let word = self.next_token();
         let number = word.and_then(|word| word.parse().ok());
-        number.ok_or_else(|| self.wrong(what, "a whole number from 0 to 4294967295", word))
+        number.ok_or_else(|| self.error(what, "a whole number from 0 to 4294967295", word))
     }
 
     fn below(&mut self, end: u32, what: &dyn fmt::Display) -> Result<u32, FileError> {
@@ -158,7 +158,7 @@ impl<'a> Numbers<'a> {
         if number < end {
             return Ok(number);
         }
-        Err(self.wrong(what, &format!("a number below {end}"), Some(&number.to_string())))
+        Err(self.error(what, &format!("a number below {end}"), Some(&number.to_string())))
     }
 
     fn row(&mut self, length: usize, what: &dyn fmt::Display) -> Result<Vec<u32>, FileError> {
@@ -176,13 +176,13 @@ impl<'a> Numbers<'a> {
     }
 
     fn end(&mut self) -> Result<(), FileError> {
-        match self.word() {
+        match self.next_token() {
             None => Ok(()),
-            word => Err(self.wrong(&"after the last number", "the end of the file", word)),
+            word => Err(self.error(&"after the last number", "the end of the file", word)),
         }
     }
 
-    fn wrong(&self, what: &dyn fmt::Display, expected: &str, word: Option<&str>) -> FileError {
+    fn error(&self, what: &dyn fmt::Display, expected: &str, word: Option<&str>) -> FileError {
         let found = word.map_or("the end of the file".to_owned(), |word| {
             format!("{:?}", word.chars().take(40).collect::<String>())
         });

@@ -4,15 +4,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use codeco_solver::{Problem, Refused, Search};
+use codeco_solver::{InvalidProblem, Problem, Search};
 
 /// Fractions of the time limit at which the parallel searches synchronise: all continue from the cheapest
 /// placement. Earlier, the temperature is too high for the cost to predict the result; later, the searches
 /// hardly change.
-const MEETINGS: [f64; 5] = [0.5, 0.6, 0.7, 0.8, 0.9];
+const SYNC_POINTS: [f64; 5] = [0.5, 0.6, 0.7, 0.8, 0.9];
 /// The fraction of the time limit between publishing a placement and reading the best one. No search waits
 /// for another.
-const MEETING: f64 = 0.002;
+const SYNC_WINDOW: f64 = 0.002;
 
 /// Limits of a search.
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +35,7 @@ pub struct Answer {
 }
 
 /// The best placement published at each synchronisation point.
-type Table = Mutex<[Option<Answer>; MEETINGS.len()]>;
+type Table = Mutex<[Option<Answer>; SYNC_POINTS.len()]>;
 
 /// Searches until the deadline, or until `stop` is set.
 ///
@@ -46,21 +46,21 @@ pub fn solve(
     before: &[u32],
     limits: Limits,
     stop: &AtomicBool,
-) -> Result<Answer, Refused> {
+) -> Result<Answer, InvalidProblem> {
     let began = Instant::now();
     let all = limits.deadline.saturating_duration_since(began).max(Duration::from_millis(1));
     let table = Table::default();
     let search = |thread: usize| {
         let seed = limits.seed.wrapping_mul(limits.threads as u64).wrapping_add(thread as u64);
         let mut search = Search::new(problem, before, seed)?;
-        let mut guest = Guest { table: &table, next: 0, brought: None };
+        let mut guest = SyncParticipant { table: &table, next: 0, published_cost: None };
         while !stop.load(Ordering::Relaxed) {
             let progress = began.elapsed().as_secs_f64() / all.as_secs_f64();
             if progress >= 1.0 {
                 break;
             }
             if limits.threads > 1 {
-                guest.meet(&mut search, progress);
+                guest.synchronise(&mut search, progress);
             }
             search.advance(progress);
         }
@@ -76,27 +76,27 @@ pub fn solve(
                     .into_iter()
                     .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))),
             )
-            .collect::<Result<Vec<Answer>, Refused>>()
+            .collect::<Result<Vec<Answer>, InvalidProblem>>()
     })?;
     let best = answers.into_iter().min_by_key(|answer| answer.cost);
     Ok(best.unwrap_or_else(|| unreachable!("there is always a first search")))
 }
 
 /// One search's progress through the synchronisation points.
-struct Guest<'a> {
+struct SyncParticipant<'a> {
     table: &'a Table,
     /// Index of the current or next synchronisation point.
     next: usize,
     /// The cost of the placement that this search has published there.
-    brought: Option<u64>,
+    published_cost: Option<u64>,
 }
 
-impl Guest<'_> {
-    fn meet(&mut self, search: &mut Search, progress: f64) {
-        let Some(begin) = MEETINGS.get(self.next).filter(|begin| progress >= **begin) else { return };
-        let Some(cost) = self.brought else {
-            let (assignment, cost) = search.present();
-            self.brought = Some(cost);
+impl SyncParticipant<'_> {
+    fn synchronise(&mut self, search: &mut Search, progress: f64) {
+        let Some(begin) = SYNC_POINTS.get(self.next).filter(|begin| progress >= **begin) else { return };
+        let Some(cost) = self.published_cost else {
+            let (assignment, cost) = search.current();
+            self.published_cost = Some(cost);
             let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
             let best = &mut table[self.next];
             if best.as_ref().is_none_or(|best| cost < best.cost) {
@@ -104,12 +104,12 @@ impl Guest<'_> {
             }
             return;
         };
-        if progress >= begin + MEETING {
+        if progress >= begin + SYNC_WINDOW {
             let table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(better) = table[self.next].as_ref().filter(|best| best.cost < cost) {
                 search.join(&better.assignment);
             }
-            (self.next, self.brought) = (self.next + 1, None);
+            (self.next, self.published_cost) = (self.next + 1, None);
         }
     }
 }

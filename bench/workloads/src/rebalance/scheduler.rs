@@ -10,14 +10,14 @@ use fastrand::Rng;
 use super::CPU;
 
 /// Number of random nodes tried for a replica before all are scanned.
-const LOOKS: usize = 10;
+const SAMPLE_SIZE: usize = 10;
 /// One node in this many is added only after all replicas are placed.
-const NEW: usize = 12;
+const NEW_NODE_INTERVAL: usize = 12;
 /// The maximum factor by which a hot replica's CPU request grows.
-const HOTTER: f64 = 4.0;
+const HOT_FACTOR_MAX: f64 = 4.0;
 
 /// The properties shared by all replicas of a service.
-pub(super) struct Kind {
+pub(super) struct ServiceTemplate {
     pub(super) demand: [u32; 3],
     pub(super) needs: Option<usize>,
 }
@@ -28,7 +28,7 @@ type Placed = Vec<Vec<(u32, [u32; 3])>>;
 pub(super) struct Scheduler<'a> {
     nodes: &'a [Node],
     free: Vec<[u32; 3]>,
-    kinds: Vec<Kind>,
+    kinds: Vec<ServiceTemplate>,
     placed: Placed,
     rng: &'a mut Rng,
 }
@@ -44,7 +44,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Adds a service.
-    pub(super) fn add(&mut self, kind: Kind, replicas: usize) {
+    pub(super) fn add(&mut self, kind: ServiceTemplate, replicas: usize) {
         self.kinds.push(kind);
         self.placed.push(Vec::new());
         self.scale(self.placed.len() - 1, replicas);
@@ -80,7 +80,7 @@ impl<'a> Scheduler<'a> {
 
     /// Raises the CPU requests of a service's replicas, as far as their nodes have room.
     pub(super) fn heat(&mut self, service: usize) {
-        let times = 1.0 + self.rng.f64() * (HOTTER - 1.0);
+        let times = 1.0 + self.rng.f64() * (HOT_FACTOR_MAX - 1.0);
         for (node, demand) in &mut self.placed[service] {
             let free = &mut self.free[*node as usize][CPU];
             let more = ((f64::from(demand[CPU]) * (times - 1.0)) as u32).min(*free);
@@ -97,7 +97,7 @@ impl<'a> Scheduler<'a> {
             shares.fold(0.0, f64::max)
         };
         let is_possible = |node: &usize| {
-            !node.is_multiple_of(NEW)
+            !node.is_multiple_of(NEW_NODE_INTERVAL)
                 && self.free[*node].iter().zip(demand).all(|(free, amount)| free >= amount)
                 && clusters.is_none_or(|clusters| clusters.contains(&self.nodes[*node].cluster))
                 && self.placed[service].iter().all(|(other, _)| *other as usize != *node)
@@ -105,7 +105,7 @@ impl<'a> Scheduler<'a> {
         let best = |nodes: &mut dyn Iterator<Item = usize>| {
             nodes.filter(is_possible).min_by(|a, b| used(a).total_cmp(&used(b)))
         };
-        let looked_at: Vec<usize> = (0..LOOKS).map(|_| self.rng.usize(..self.nodes.len())).collect();
+        let looked_at: Vec<usize> = (0..SAMPLE_SIZE).map(|_| self.rng.usize(..self.nodes.len())).collect();
         best(&mut looked_at.into_iter()).or_else(|| best(&mut (0..self.nodes.len())))
     }
 }

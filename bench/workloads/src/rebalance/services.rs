@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use codeco_solver::{Problem, Replica, Service};
 use fastrand::Rng;
 
-use super::scheduler::{Kind, Scheduler};
+use super::scheduler::{Scheduler, ServiceTemplate};
 use super::{FILL, MEMORY_PER_CPU};
 
 /// Limits on the replicas of a service, no two of which share a node: an absolute maximum, and at most one
@@ -39,7 +39,7 @@ pub(super) fn placed(mut problem: Problem, replicas: usize, rng: &mut Rng) -> (P
     let mut scheduler = Scheduler::new(&problem.nodes, rng);
     for plan in &plans {
         let demand = std::array::from_fn(|kind| ((plan.demand[kind] * scale[kind]) as u32).max(1));
-        scheduler.add(Kind { demand, needs: plan.needs }, plan.before);
+        scheduler.add(ServiceTemplate { demand, needs: plan.needs }, plan.before);
     }
     for (service, plan) in plans.iter().enumerate() {
         scheduler.scale(service, plan.after);

@@ -17,7 +17,7 @@ const NODES: std::ops::RangeInclusive<usize> = 5..=40;
 const ODD: usize = 8;
 
 /// The cost of a move within a zone, within a cluster, and between clusters.
-const NEAR: [u32; 3] = [1, 2, 10];
+const MOVE_COSTS: [u32; 3] = [1, 2, 10];
 
 pub(super) fn nodes(number: usize, rng: &mut Rng) -> Vec<Node> {
     let mut nodes = Vec::with_capacity(number);
@@ -42,9 +42,9 @@ pub(super) fn nodes(number: usize, rng: &mut Rng) -> Vec<Node> {
 pub(super) fn distances(nodes: &[Node]) -> Vec<u32> {
     let distance = |(from, one): (usize, &Node), (to, other): (usize, &Node)| match () {
         () if from == to => 0,
-        () if one.zone == other.zone => NEAR[0],
-        () if one.cluster == other.cluster => NEAR[1],
-        () => NEAR[2],
+        () if one.zone == other.zone => MOVE_COSTS[0],
+        () if one.cluster == other.cluster => MOVE_COSTS[1],
+        () => MOVE_COSTS[2],
     };
     let all = |from| nodes.iter().enumerate().map(move |to| distance(from, to));
     nodes.iter().enumerate().flat_map(all).collect()

@@ -73,7 +73,8 @@ pub enum TraceError {
     },
 }
 
-/// Reads a trace from a folder of public data: its nodes, and the pods of the mix `name`, such as `default` or
+/// Reads a trace from a folder of public data: its nodes, and the pods of the mix `name`, such as `default`
+/// or
 /// `cpu100`.
 ///
 /// # Errors

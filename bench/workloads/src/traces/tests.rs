@@ -1,3 +1,5 @@
+//! Tests of the reading and replay of pod traces.
+
 use super::*;
 use crate::policies::{BestFit, KubeScheduler, Node, Pod, Scorer};
 
@@ -49,10 +51,10 @@ fn arrivals_ask_for_the_load_and_are_the_same_for_a_seed() {
 fn what_is_asked_beyond_all_gpus_is_not_placed() {
     let trace = small();
     let pods = arrivals(&trace, 200, 1);
-    let told = play(&trace, &pods, &mut BestFit::default(), &[25, 200]);
+    let told = run_trace(&trace, &pods, &mut BestFit::default(), &[25, 200]);
     assert_eq!((told[0].unplaced, told[0].nodes), (0, 1 + u32::from(told[0].asked > 2000)));
     assert_eq!(told[1].asked - told[1].unplaced, 8000, "best fit fills all of them");
     assert!(told[1].fragment.abs() < 1e-9);
     let mut spreads = KubeScheduler::with_gpus(Scorer::LeastAllocated, 1);
-    assert!(play(&trace, &pods, &mut spreads, &[25])[0].nodes > 1);
+    assert!(run_trace(&trace, &pods, &mut spreads, &[25])[0].nodes > 1);
 }

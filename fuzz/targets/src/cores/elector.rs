@@ -1,7 +1,7 @@
 //! Fuzz targets for the elector and the lead inside it.
 
 use codeco_placement::election::elector::{
-    ElectionRecord, Elector, ElectorConfig, ElectorInput, ElectorOutput, Written, founding,
+    ElectionRecord, Elector, ElectorConfig, ElectorInput, ElectorOutput, RecoveredJournal, founding_journal,
 };
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::lead::LeadConfig;
@@ -17,20 +17,20 @@ fn config() -> ElectorConfig {
 
 /// Recovers an elector from arbitrary records.
 pub(crate) mod recover_elector {
-    use super::{BootTime, ElectionRecord, Elector, ElectorInput, Written, config, samples};
+    use super::{BootTime, ElectionRecord, Elector, ElectorInput, RecoveredJournal, config, samples};
     use crate::cores::{extreme_records, records};
     use crate::input::Seed;
 
     pub(crate) fn run(data: &[u8]) {
         let journal = records::<ElectionRecord>(data);
-        let written = Written::read(&journal);
+        let written = RecoveredJournal::read(&journal);
         let recovered = Elector::recover(config(), &journal, samples::LIFE, BootTime(0));
         assert_eq!(written.is_ok(), recovered.is_ok(), "one that reads is one that is restored");
         let Ok((mut elector, mut out)) = recovered else { return };
         let snapshot = elector.snapshot();
         let again = Elector::recover(config(), &snapshot, samples::LIFE, BootTime(0));
         assert!(
-            elector.electorate().is_none_or(|electorate| !electorate.is_sound()) || again.is_ok(),
+            elector.electorate().is_none_or(|electorate| !electorate.is_valid()) || again.is_ok(),
             "a compacted journal reads: {:?}",
             again.err()
         );
@@ -56,14 +56,14 @@ pub(crate) mod recover_elector {
 
 /// Sends arbitrary inputs to an elector that is the sole voter, one of several, or not yet a voter.
 pub(crate) mod play_elector {
-    use codeco_placement::election::electorate::{Electorate, Role};
+    use codeco_placement::election::electorate::{Electorate, VoterRole};
     use codeco_protocol::messages::{Addressee, ControlMessage};
 
     use super::{
-        BootTime, ElectionRecord, Elector, ElectorInput, ElectorOutput, Voter, Written, config, founding,
-        samples,
+        BootTime, ElectionRecord, Elector, ElectorInput, ElectorOutput, RecoveredJournal, Voter, config,
+        founding_journal, samples,
     };
-    use crate::cores::{STEPS_MAX, extreme_stories, member, messages, pass};
+    use crate::cores::{STEPS_MAX, advance_clock, extreme_sequences, member, messages};
     use crate::input::{Input, Seed};
 
     fn me() -> Voter {
@@ -73,9 +73,9 @@ pub(crate) mod play_elector {
     pub(crate) fn run(data: &[u8]) {
         let mut input = Input::new(data);
         let mut journal = match input.byte() % 3 {
-            0 => founding(me(), Vec::new()),
+            0 => founding_journal(me(), Vec::new()),
             1 => samples::elector_records()[..5].to_vec(),
-            _ => vec![ElectionRecord::Life(samples::LIFE)],
+            _ => vec![ElectionRecord::Incarnation(samples::LIFE)],
         };
         let mut now = BootTime(1_000_000);
         let (mut elector, mut out) = Elector::recover(config(), &journal, samples::LIFE, now)
@@ -91,15 +91,17 @@ pub(crate) mod play_elector {
                     }
                 }
                 4 => {
-                    pass(&mut now, &mut input);
+                    advance_clock(&mut now, &mut input);
                     elector.handle(now, ElectorInput::Tick, &mut out);
                 }
                 _ => {
-                    let (number, version) = (input.word(), input.byte());
-                    let voter = |id| (Voter { member: member(id), incarnation: samples::LIFE }, Role::Member);
-                    let electorate = Electorate::told(u64::from(version), (1..=version % 4).map(voter));
+                    let (number, version) = (input.read_u16(), input.byte());
+                    let voter =
+                        |id| (Voter { member: member(id), incarnation: samples::LIFE }, VoterRole::Member);
+                    let electorate =
+                        Electorate::from_unchecked(u64::from(version), (1..=version % 4).map(voter));
                     let term = samples::term(u64::from(number), samples::OTHER);
-                    elector.handle(now, ElectorInput::Heard { term, electorate }, &mut out);
+                    elector.handle(now, ElectorInput::GossipedElectorate { term, electorate }, &mut out);
                 }
             }
             for output in out.drain(..) {
@@ -111,25 +113,25 @@ pub(crate) mod play_elector {
                 break;
             }
         }
-        let written = Written::read(&journal).expect("what it has written itself reads");
-        assert_eq!(written.promised, elector.ballot().promised(), "the vote is on disk");
+        let written = RecoveredJournal::read(&journal).expect("what it has written itself reads");
+        assert_eq!(written.promised, elector.voter_state().promised(), "the vote is on disk");
         assert_eq!(written.last, elector.last(), "so is every record");
         assert_eq!(written.electorate.as_ref(), elector.electorate(), "and who votes");
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
-        let said = |seed: Seed, message: ControlMessage| {
-            seed.byte(0).byte(1).message(&samples::batch(vec![message])).byte(4).word(50)
+        let send = |seed: Seed, message: ControlMessage| {
+            seed.byte(0).byte(1).message(&samples::batch(vec![message])).byte(4).push_u16(50)
         };
         let leads =
             || samples::control().into_iter().filter(|message| message.addressee() == Addressee::Lead);
         let elections = || samples::election().into_iter().map(ControlMessage::Election);
-        let lead = leads().fold(Seed::default().byte(0), said);
-        let twice = leads().chain(leads()).fold(Seed::default().byte(0), said);
-        let voter = elections().fold(Seed::default().byte(1), said);
-        let fresh = elections().fold(Seed::default().byte(2), said);
-        let late =
-            leads().fold(Seed::default().byte(0), |seed, message| said(seed, message).byte(4).word(3_500));
+        let lead = leads().fold(Seed::default().byte(0), send);
+        let twice = leads().chain(leads()).fold(Seed::default().byte(0), send);
+        let voter = elections().fold(Seed::default().byte(1), send);
+        let fresh = elections().fold(Seed::default().byte(2), send);
+        let late = leads()
+            .fold(Seed::default().byte(0), |seed, message| send(seed, message).byte(4).push_u16(3_500));
         [lead, twice, voter, fresh, late].map(|seed| seed.0).to_vec()
     }
 
@@ -138,12 +140,12 @@ pub(crate) mod play_elector {
             .into_iter()
             .filter(|message| message.addressee() == Addressee::Lead)
             .partition(|message| !matches!(message, ControlMessage::Election(_)));
-        let soon = |seed: Seed| seed.byte(4).word(50);
-        let late = |seed: Seed| seed.byte(4).word(1_200);
+        let soon = |seed: Seed| seed.byte(4).push_u16(50);
+        let late = |seed: Seed| seed.byte(4).push_u16(1_200);
         [
-            extreme_stories(&Seed::default().byte(0), &lead, &soon),
-            extreme_stories(&Seed::default().byte(1), &elections, &soon),
-            extreme_stories(&Seed::default().byte(1), &elections, &late),
+            extreme_sequences(&Seed::default().byte(0), &lead, &soon),
+            extreme_sequences(&Seed::default().byte(1), &elections, &soon),
+            extreme_sequences(&Seed::default().byte(1), &elections, &late),
         ]
         .concat()
     }

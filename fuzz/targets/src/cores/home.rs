@@ -67,12 +67,12 @@ pub(crate) mod recover_home {
 
 /// Sends arbitrary inputs to a home that has one application.
 pub(crate) mod play_home {
-    use codeco_placement::home::Others;
+    use codeco_placement::home::PeerOverview;
     use codeco_protocol::messages::{Addressee, ControlMessage};
     use codeco_protocol::units::WallTime;
 
     use super::{BootTime, Home, HomeInput, HomeOutput, clusters, config, samples};
-    use crate::cores::{STEPS_MAX, extreme_stories, member, messages, pass};
+    use crate::cores::{STEPS_MAX, advance_clock, extreme_sequences, member, messages};
     use crate::input::{Input, Seed};
 
     pub(crate) fn run(data: &[u8]) {
@@ -88,17 +88,21 @@ pub(crate) mod play_home {
                 0..=2 => {
                     let from = member(input.byte());
                     for message in messages(&mut input) {
-                        home.handle(now, told(from, message), &mut out);
+                        home.handle(now, home_input(from, message), &mut out);
                     }
                 }
                 3 => {
-                    pass(&mut now, &mut input);
+                    advance_clock(&mut now, &mut input);
                     home.handle(now, HomeInput::Tick, &mut out);
                 }
                 4 => {
                     let alive = input.byte();
                     let alive = (0..6).filter(|n| alive & (1 << n) != 0).map(member).collect();
-                    home.handle(now, HomeInput::Others(Others { alive, ..Others::default() }), &mut out);
+                    home.handle(
+                        now,
+                        HomeInput::Peers(PeerOverview { alive, ..PeerOverview::default() }),
+                        &mut out,
+                    );
                 }
                 _ => {
                     let mut spec = samples::app_spec();
@@ -125,9 +129,9 @@ pub(crate) mod play_home {
         assert_eq!(apps(&revived), apps(&home), "what was said is on disk");
     }
 
-    fn told(from: codeco_protocol::ids::MemberId, message: ControlMessage) -> HomeInput {
-        if message.is_about_a_copy() || message.addressee() != Addressee::Home {
-            return HomeInput::Copy { from, message };
+    fn home_input(from: codeco_protocol::ids::MemberId, message: ControlMessage) -> HomeInput {
+        if message.is_backup_message() || message.addressee() != Addressee::Home {
+            return HomeInput::Backup { from, message };
         }
         let name = ["c", "d", "e"][usize::try_from(from.0 % 3).unwrap_or(0)];
         let cluster = samples::cluster(if from == samples::OTHER { "c" } else { name });
@@ -135,26 +139,26 @@ pub(crate) mod play_home {
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
-        let said = |seed: Seed, message: &ControlMessage| {
+        let send = |seed: Seed, message: &ControlMessage| {
             seed.byte(0).byte(1).message(&samples::batch(vec![message.clone()]))
         };
         let all = samples::control();
         let homes: Vec<_> = all.iter().filter(|message| message.addressee() == Addressee::Home).collect();
-        let wait = |seed: Seed| seed.byte(3).word(400);
-        let story = homes.iter().fold(wait(Seed::default()), |seed, message| wait(said(seed, message)));
+        let wait = |seed: Seed| seed.byte(3).push_u16(400);
+        let story = homes.iter().fold(wait(Seed::default()), |seed, message| wait(send(seed, message)));
         let adopted = homes.iter().filter(|message| matches!(message, ControlMessage::Keep { .. }));
         let adopted = adopted
-            .fold(Seed::default(), |seed, message| said(seed, message))
+            .fold(Seed::default(), |seed, message| send(seed, message))
             .byte(4)
             .byte(1)
             .byte(3)
-            .word(61_000)
+            .push_u16(61_000)
             .byte(4)
             .byte(1)
             .byte(3)
-            .word(65_000);
+            .push_u16(65_000);
         let scaled = wait(wait(story.clone()).byte(5).byte(1)).byte(5).byte(3);
-        let nested = said(Seed::default(), &samples::keep(samples::nested_copies(400)));
+        let nested = send(Seed::default(), &samples::keep(samples::nested_backups(400)));
         [story, adopted, scaled, nested].map(|seed| seed.0).to_vec()
     }
 
@@ -162,7 +166,7 @@ pub(crate) mod play_home {
         let all = samples::control();
         let homes: Vec<_> =
             all.into_iter().filter(|message| message.addressee() == Addressee::Home).collect();
-        let before = Seed::default().byte(3).word(400);
-        extreme_stories(&before, &homes, &|seed| seed.byte(3).word(400).byte(5).byte(1).byte(5).byte(3))
+        let before = Seed::default().byte(3).push_u16(400);
+        extreme_sequences(&before, &homes, &|seed| seed.byte(3).push_u16(400).byte(5).byte(1).byte(5).byte(3))
     }
 }

@@ -28,13 +28,13 @@ fn check(ledger: &Ledger) {
     let snapshot = ledger.snapshot();
     let (again, _) = Ledger::recover(config(), &snapshot, samples::LIFE);
     assert_eq!((again.term(), again.incarnation()), (ledger.term(), ledger.incarnation()));
-    assert_eq!(again.promised(), ledger_promises(ledger), "no promise is lost by compaction");
+    assert_eq!(again.allocated(), ledger_promises(ledger), "no promise is lost by compaction");
 }
 
 /// The promised resources that survive a restart, which ends all reservations.
 fn ledger_promises(ledger: &Ledger) -> codeco_protocol::resources::Resources {
     let (restarted, _) = Ledger::recover(config(), &ledger.snapshot(), samples::LIFE);
-    restarted.promised()
+    restarted.allocated()
 }
 
 /// Recovers a ledger from arbitrary records.
@@ -73,12 +73,12 @@ pub(crate) mod recover_ledger {
 
 /// Sends arbitrary inputs to an empty ledger.
 pub(crate) mod play_ledger {
-    use codeco_placement::ledger::{RuntimeFact, Upkeep};
+    use codeco_placement::ledger::{Maintenance, RuntimeFact};
     use codeco_protocol::messages::Addressee;
     use codeco_protocol::workload::Workload;
 
     use super::{BootTime, Ledger, LedgerInput, LedgerOutput, capacity, check, config, samples};
-    use crate::cores::{STEPS_MAX, extreme_stories, member, messages, pass};
+    use crate::cores::{STEPS_MAX, advance_clock, extreme_sequences, member, messages};
     use crate::input::{Input, Seed};
 
     pub(crate) fn run(data: &[u8]) {
@@ -99,7 +99,7 @@ pub(crate) mod play_ledger {
                     fed.extend(inputs.map(|message| LedgerInput::Message { from, message }));
                 }
                 4 => {
-                    pass(&mut now, &mut input);
+                    advance_clock(&mut now, &mut input);
                     fed.push(LedgerInput::Tick);
                 }
                 5 => {
@@ -123,9 +123,9 @@ pub(crate) mod play_ledger {
                     fact: RuntimeFact::Stopped,
                 })),
                 _ => {
-                    let upkeep =
-                        [Upkeep::Open, Upkeep::Cordoned, Upkeep::Draining][usize::from(input.byte() % 3)];
-                    fed.push(LedgerInput::Upkeep(upkeep));
+                    let upkeep = [Maintenance::Open, Maintenance::Cordoned, Maintenance::Draining]
+                        [usize::from(input.byte() % 3)];
+                    fed.push(LedgerInput::Maintenance(upkeep));
                 }
             }
             for each in fed {
@@ -157,14 +157,14 @@ pub(crate) mod play_ledger {
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
-        let said = |seed: Seed, at: usize| {
+        let send = |seed: Seed, at: usize| {
             let message = samples::control().swap_remove(at);
             seed.byte(0).byte(1).message(&samples::batch(vec![message]))
         };
-        let begun = said(said(said(said(Seed::default(), 0), 1), 2), 3);
+        let begun = send(send(send(send(Seed::default(), 0), 1), 2), 3);
         let ready = begun.clone().byte(5).byte(1);
-        let ended = said(ready.clone(), 4).byte(6).byte(4).word(61_000);
-        let drained = ready.clone().byte(7).byte(2).byte(4).word(400).byte(4).word(5_000);
+        let ended = send(ready.clone(), 4).byte(6).byte(4).push_u16(61_000);
+        let drained = ready.clone().byte(7).byte(2).byte(4).push_u16(400).byte(4).push_u16(5_000);
         let all = samples::control().into_iter().fold(Seed::default(), |seed, message| {
             seed.byte(0).byte(1).message(&samples::batch(vec![message]))
         });
@@ -175,6 +175,6 @@ pub(crate) mod play_ledger {
         let all = samples::control();
         let orders: Vec<_> =
             all.into_iter().filter(|message| message.addressee() == Addressee::Ledger).collect();
-        extreme_stories(&Seed::default(), &orders, &|seed| seed.byte(4).word(30))
+        extreme_sequences(&Seed::default(), &orders, &|seed| seed.byte(4).push_u16(30))
     }
 }

@@ -4,8 +4,8 @@ use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::election::{ElectionMessage, Position};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
-    BidLine, ClosedReason, ControlBatch, ControlMessage, CopyAnswer, Demand, Held, HeldBrief, HeldPhase,
-    Leaving, Obstacle, Replace, RunPhase, Shortage, Told,
+    BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
+    HeldBrief, HeldPhase, HeldReplica, ReplacePolicy, ReportOrder, RunPhase, Shortage,
 };
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
@@ -35,7 +35,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     use ControlMessage as M;
     let (lead, own) = (term(1, OTHER), term(1, OWN));
     let ordered = token(1, lead, 1);
-    let told = Told { life: 3, number: 1 };
+    let told = ReportOrder { life: 3, number: 1 };
     let mandate = MandateId(1);
     let mut messages = vec![
         M::Fence { term: lead },
@@ -60,13 +60,13 @@ pub(crate) fn control() -> Vec<ControlMessage> {
             incarnation: LIFE,
             facts: Some(node_facts("n2", LIFE)),
             held: vec![held()],
-            told,
+            order: told,
         },
         M::Report {
             term: own,
             facts: node_facts("n2", LIFE),
-            held: vec![Held { brief: held(), spec: workload_spec() }],
-            told,
+            held: vec![HeldReplica { brief: held(), spec: workload_spec() }],
+            order: told,
         },
         M::Reserved { replica: replica(0), token: token(1, own, 1) },
         M::Committed { replica: replica(0), token: token(1, own, 1) },
@@ -77,7 +77,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
             free: resources(1),
         },
         M::Stale { highest: term(2, OTHER) },
-        M::Status { replica: replica(0), token: token(1, own, 1), run: RunPhase::Failed, told },
+        M::Status { replica: replica(0), token: token(1, own, 1), run: RunPhase::Failed, order: told },
         M::BidRequest {
             request: 8,
             context: context(),
@@ -98,7 +98,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
             spec: workload_spec(),
             node_selector: vec![],
             context: context(),
-            replace: Replace::Overlap,
+            replace: ReplacePolicy::Overlap,
             replaces: Some(token(1, own, 1)),
             rules: super::PlaceRules::default(),
         },
@@ -110,7 +110,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
             node: node_name("n2"),
             token: ordered,
             run: RunPhase::Ready,
-            leaving: Leaving::Away,
+            leaving: DrainOutlook::MustLeaveCluster,
             number: 1,
             uplink: BitsPerSecond(5),
         },
@@ -143,9 +143,9 @@ pub(crate) fn control() -> Vec<ControlMessage> {
         M::AskCopy { app: APP },
         M::CopyIs {
             app: APP,
-            answer: CopyAnswer::Kept(wire::encode(&AppRecords(app_records())).unwrap_or_default().into()),
+            answer: BackupAnswer::Stored(wire::encode(&AppRecords(app_records())).unwrap_or_default().into()),
         },
-        M::CopyIs { app: APP, answer: CopyAnswer::Deleted(epoch(1, OWN)) },
+        M::CopyIs { app: APP, answer: BackupAnswer::Deleted(epoch(1, OWN)) },
         M::TakeOver { app: APP, epoch: epoch(2, OTHER) },
     ];
     messages.extend(election().into_iter().map(M::Election));
@@ -159,27 +159,28 @@ pub(crate) fn keep(records: Vec<HomeRecord>) -> ControlMessage {
 }
 
 fn bid_lines() -> Vec<BidLine> {
-    let short = Obstacle::Short(vec![Shortage { resource: "cpu".to_owned(), wanted: 9, free: 1 }]);
-    let power = Obstacle::Power { draws: Some(MilliWatts(7)), most: MilliWatts(u64::MAX) };
-    let delay = Obstacle::Delay {
+    let short = FilterReason::Insufficient(vec![Shortage { resource: "cpu".to_owned(), wanted: 9, free: 1 }]);
+    let power = FilterReason::Power { draws: Some(MilliWatts(7)), max: MilliWatts(u64::MAX) };
+    let delay = FilterReason::Delay {
         channel: "x".to_owned(),
         other: "n".to_owned(),
         delay: None,
-        most: Micros(u64::MAX),
+        max: Micros(u64::MAX),
     };
-    let obstacles = [short, power, delay, Obstacle::Silent(Some(Micros(u64::MAX))), Obstacle::Silent(None)];
+    let obstacles =
+        [short, power, delay, FilterReason::Silent(Some(Micros(u64::MAX))), FilterReason::Silent(None)];
     vec![
         BidLine {
             replica: replica(0),
             answer: Ok((0.25, node_name("n2"))),
-            obstacles: vec![],
+            filter_reasons: vec![],
             power: Some(MilliWatts(5)),
             cost: Some(7),
         },
         BidLine {
             replica: replica(1),
             answer: Err("no node".to_owned()),
-            obstacles: obstacles.map(|obstacle| (node_name("n2"), obstacle)).to_vec(),
+            filter_reasons: obstacles.map(|obstacle| (node_name("n2"), obstacle)).to_vec(),
             power: None,
             cost: None,
         },
@@ -195,9 +196,9 @@ pub(crate) fn election() -> Vec<ElectionMessage> {
     let entry =
         wire::encode(&codeco_placement::election::elector::Entry::Lead(lead_records().swap_remove(0)));
     vec![
-        E::Ask { life: LIFE, nonce: 1, term: theirs, last: at, canvass: true },
-        E::Ask { life: LIFE, nonce: 2, term: theirs, last: at, canvass: false },
-        E::Granted { life: LIFE, nonce: 1, term: term(1, OWN), canvass: false, last: at },
+        E::Ask { life: LIFE, nonce: 1, term: theirs, last: at, pre_vote: true },
+        E::Ask { life: LIFE, nonce: 2, term: theirs, last: at, pre_vote: false },
+        E::Granted { life: LIFE, nonce: 1, term: term(1, OWN), pre_vote: false, last: at },
         E::Refused { life: LIFE, promised: term(9, MemberId(3)) },
         E::Invite,
         E::Life { life: LIFE },

@@ -7,8 +7,8 @@ use codeco_protocol::ids::Role;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
     Ca, Invitation, JoinGrant, JoinRefusal, JoinRefusalCode, JoinReply, JoinRequest, JoinToken, MemberKey,
-    RenewGrant, RenewReply, RenewRequest, Revocation, Revoked, SignedTrust, TokenBook, TokenBookLimits,
-    Trust, TrustDomain, TrustList, Validity,
+    RenewGrant, RenewReply, RenewRequest, Revocation, RevocationTarget, SignedTrust, TokenBook,
+    TokenBookLimits, Trust, TrustDomain, TrustList, Validity,
 };
 
 use super::{OWN, cluster, node};
@@ -19,7 +19,7 @@ pub(crate) const DOMAIN: &str = "fleet.example";
 /// Issue time of all samples.
 const NOW: WallTime = WallTime(1_800_000_000_000);
 
-struct Made {
+struct IdentitySamples {
     key: MemberKey,
     ca: Ca,
     chain: Vec<Vec<u8>>,
@@ -27,12 +27,12 @@ struct Made {
     trust: SignedTrust,
 }
 
-fn made() -> &'static Made {
-    static MADE: OnceLock<Made> = OnceLock::new();
+fn cached() -> &'static IdentitySamples {
+    static MADE: OnceLock<IdentitySamples> = OnceLock::new();
     MADE.get_or_init(|| make().unwrap_or_else(|error| panic!("no samples without keys: {error}")))
 }
 
-fn make() -> Result<Made, Box<dyn std::error::Error>> {
+fn make() -> Result<IdentitySamples, Box<dyn std::error::Error>> {
     let key = MemberKey::generate()?;
     let ca = Ca::create(&TrustDomain::new(DOMAIN)?, NOW)?;
     let validity = Validity::starting(NOW, Duration::from_secs(86_400));
@@ -51,23 +51,23 @@ fn make() -> Result<Made, Box<dyn std::error::Error>> {
         version: 3,
         roots: vec![ca.certificate().to_vec()],
         active: ca.key_hash(),
-        revoked: vec![Revocation { what: Revoked::Member(OWN), at: NOW }],
+        revoked: vec![Revocation { target: RevocationTarget::Member(OWN), at: NOW }],
     };
     let trust = SignedTrust::sign(&list, &[&ca])?;
-    Ok(Made { key, ca, chain, token, trust })
+    Ok(IdentitySamples { key, ca, chain, token, trust })
 }
 
 pub(crate) fn key() -> &'static MemberKey {
-    &made().key
+    &cached().key
 }
 
 /// A member's certificate, its cluster issuer's certificate, and the CA certificate.
 pub(crate) fn chain() -> Vec<Vec<u8>> {
-    made().chain.clone()
+    cached().chain.clone()
 }
 
 pub(crate) fn join_token() -> JoinToken {
-    made().token.clone()
+    cached().token.clone()
 }
 
 pub(crate) fn join_request() -> JoinRequest {
@@ -103,11 +103,11 @@ pub(crate) fn renew_replies() -> Vec<RenewReply> {
 
 /// A trust store with only the sample CA.
 pub(crate) fn trust() -> Trust {
-    let ca = &made().ca;
+    let ca = &cached().ca;
     Trust::in_authority(ca.trust_domain(), ca.certificate(), ca.key_hash())
         .unwrap_or_else(|error| panic!("the samples' authority: {error}"))
 }
 
 pub(crate) fn signed_trust() -> &'static SignedTrust {
-    &made().trust
+    &cached().trust
 }

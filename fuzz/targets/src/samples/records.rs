@@ -1,10 +1,10 @@
 //! Sample journal records: one of each kind, in a plausible order.
 
-use codeco_placement::election::elector::{ElectionRecord, Entry, founding};
-use codeco_placement::election::electorate::{Electorate, Role, Voter};
+use codeco_placement::election::elector::{ElectionRecord, Entry, founding_journal};
+use codeco_placement::election::electorate::{Electorate, Voter, VoterRole};
 use codeco_placement::home::{AppRecords, AppSpec, HomeRecord, Pick, ServiceSpec};
 use codeco_placement::lead::LeadRecord;
-use codeco_placement::ledger::{LedgerRecord, Upkeep};
+use codeco_placement::ledger::{LedgerRecord, Maintenance};
 use codeco_protocol::api::OnReconnect;
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::election::Position;
@@ -42,10 +42,10 @@ pub(crate) fn ledger_records() -> Vec<LedgerRecord> {
         LedgerRecord::Reserved { replica: replica(0), token, resources: resources(100) },
         LedgerRecord::Committed { replica: replica(0), token, spec: workload_spec() },
         LedgerRecord::Reserved { replica: replica(1), token, resources: resources(100) },
-        LedgerRecord::Upkeep(Upkeep::Draining),
+        LedgerRecord::Maintenance(Maintenance::Draining),
         LedgerRecord::Finished { replica: replica(0), token },
         LedgerRecord::Stopping { replica: replica(0), token },
-        LedgerRecord::Left { replica: replica(0), token, reference: reference() },
+        LedgerRecord::Checkpoint { replica: replica(0), token, reference: reference() },
         LedgerRecord::Closed { replica: replica(1), token },
     ]
 }
@@ -80,7 +80,7 @@ pub(crate) fn home_records() -> Vec<HomeRecord> {
         HomeRecord::Mandated { replica: replica(), mandate: MandateId(2), cluster: cluster("d") },
         HomeRecord::Reconciled { replica: replica(), keep: mandate },
         HomeRecord::Recalling { replica: replica(), mandate: MandateId(2) },
-        HomeRecord::Left {
+        HomeRecord::CheckpointReturned {
             replica: replica(),
             mandate: MandateId(2),
             checkpoint: Checkpoint { reference: reference(), fresh: true },
@@ -88,8 +88,8 @@ pub(crate) fn home_records() -> Vec<HomeRecord> {
         HomeRecord::HandedBack { replica: replica(), mandate: MandateId(2) },
         HomeRecord::ClusterDrained { cluster: cluster("d"), drained: true },
         HomeRecord::KeptBy { app: APP, member: OTHER, epoch: epoch(1, OWN) },
-        HomeRecord::Succeeds { app: APP, former: Some(MemberId(3)) },
-        HomeRecord::Copied {
+        HomeRecord::FormerHome { app: APP, former: Some(MemberId(3)) },
+        HomeRecord::BackupStored {
             app: codeco_protocol::ids::AppUid(6),
             epoch: epoch(1, OTHER),
             revision: 4,
@@ -106,9 +106,9 @@ pub(crate) fn app_records() -> Vec<HomeRecord> {
         matches!(
             record,
             HomeRecord::ClusterDrained { .. }
-                | HomeRecord::Copied { .. }
+                | HomeRecord::BackupStored { .. }
                 | HomeRecord::Reconciled { .. }
-                | HomeRecord::Left { .. }
+                | HomeRecord::CheckpointReturned { .. }
         )
     };
     let mut records = home_records();
@@ -120,10 +120,10 @@ pub(crate) fn app_records() -> Vec<HomeRecord> {
 }
 
 /// Backups nested inside backups, `depth` levels deep.
-pub(crate) fn nested_copies(depth: usize) -> Vec<HomeRecord> {
+pub(crate) fn nested_backups(depth: usize) -> Vec<HomeRecord> {
     (0..depth).fold(app_records()[..1].to_vec(), |inner, _| {
         let records = wire::encode(&AppRecords(inner)).unwrap_or_default().into();
-        vec![HomeRecord::Copied { app: APP, epoch: epoch(1, OTHER), revision: 1, records }]
+        vec![HomeRecord::BackupStored { app: APP, epoch: epoch(1, OTHER), revision: 1, records }]
     })
 }
 
@@ -145,9 +145,9 @@ pub(crate) fn lead_records() -> Vec<LeadRecord> {
         LeadRecord::Rehomed { replica: replica(0), home: epoch(2, MemberId(3)) },
         LeadRecord::Owed { node: OTHER, replica: replica(0), token: token(1, term(1, OWN), 1) },
         LeadRecord::WaitedOut { node: OTHER, term: term(1, OWN) },
-        LeadRecord::CountedOut { node: OTHER, out: true },
+        LeadRecord::ExcludedFromBrake { node: OTHER, out: true },
         LeadRecord::Settled { node: OTHER, replica: replica(0) },
-        LeadRecord::Left { replica: replica(0), home: OTHER, reference: reference(), next: None },
+        LeadRecord::Checkpoint { replica: replica(0), home: OTHER, reference: reference(), given_to: None },
         LeadRecord::Recalled { replica: replica(0) },
         LeadRecord::HandedBack { replica: replica(0), epoch: epoch(1, OTHER), mandate },
         LeadRecord::Forgotten { node: OTHER },
@@ -160,8 +160,8 @@ fn me() -> Voter {
 }
 
 fn electorate() -> Electorate {
-    let other = |id| (Voter { member: MemberId(id), incarnation: LIFE }, Role::Member);
-    Electorate::told(3, [(me(), Role::Member), other(2), other(3)])
+    let other = |id| (Voter { member: MemberId(id), incarnation: LIFE }, VoterRole::Member);
+    Electorate::from_unchecked(3, [(me(), VoterRole::Member), other(2), other(3)])
 }
 
 /// A snapshot in one page.
@@ -172,7 +172,7 @@ pub(super) fn pages() -> Vec<u8> {
 }
 
 pub(crate) fn elector_records() -> Vec<ElectionRecord> {
-    let mut records = founding(me(), lead_records());
+    let mut records = founding_journal(me(), lead_records());
     let at = Position { term: term(1, OTHER), sequence: 0 };
     records.extend([
         ElectionRecord::Promised(term(1, OTHER)),
@@ -186,7 +186,7 @@ pub(crate) fn elector_records() -> Vec<ElectionRecord> {
             at: Position { sequence: 2, ..at },
             entry: Entry::Electorate(electorate()),
         },
-        ElectionRecord::Opened(term(2, OWN)),
+        ElectionRecord::Elected(term(2, OWN)),
     ]);
     records
 }

@@ -13,58 +13,58 @@ use crate::runtime::{RuntimeEvent, RuntimeEventKind};
 
 impl Workloads {
     /// Forwards runtime events until the channel closes.
-    pub(in crate::agent) async fn pump(self: Arc<Self>, mut reports: mpsc::Receiver<RuntimeEvent>) {
+    pub(in crate::agent) async fn forward_events(self: Arc<Self>, mut reports: mpsc::Receiver<RuntimeEvent>) {
         loop {
-            let next = self.runs().values().filter_map(|run| run.trial.until).min();
+            let next = self.runs().values().filter_map(|run| run.probation.until).min();
             let wait = next.map_or(Duration::MAX, |until| until.since(boot_now()).to_duration());
             tokio::select! {
                 // Handle a reported exit before the end of that copy's probation.
                 biased;
                 event = reports.recv() => match event {
-                    Some(event) => self.pass_on(event).await,
+                    Some(event) => self.handle_event(event).await,
                     None => return,
                 },
-                () = self.on_trial.notified() => {}
-                () = tokio::time::sleep(wait), if next.is_some() => self.end_trials().await,
+                () = self.probation_started.notified() => {}
+                () = tokio::time::sleep(wait), if next.is_some() => self.finish_probations().await,
             }
         }
     }
 
     /// Reports the copies that have passed their probation to the ledger as ready.
-    async fn end_trials(&self) {
+    async fn finish_probations(&self) {
         let (now, mut passed) = (boot_now(), Vec::new());
         for (replica, run) in self.runs().iter_mut() {
-            if run.trial.passes(now) {
+            if run.probation.passes(now) {
                 run.message = None;
                 passed.push((replica.clone(), run.token));
             }
         }
         for (replica, token) in passed {
-            self.tell_ledger(&replica, token, RuntimeFact::Ready).await;
+            self.report_to_ledger(&replica, token, RuntimeFact::Ready).await;
         }
     }
 
-    async fn pass_on(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
+    async fn handle_event(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
         if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
-            run.trial.hear(boot_now(), &kind);
+            run.probation.on_event(boot_now(), &kind);
         }
         let fact = match kind {
             RuntimeEventKind::Started { pid, .. } => {
-                self.note(&replica, token, |run| run.pid = run.pid.or(pid));
+                self.update_run(&replica, token, |run| run.pid = run.pid.or(pid));
                 RuntimeFact::Starting
             }
-            RuntimeEventKind::Ready => return self.end_trials().await,
+            RuntimeEventKind::Ready => return self.finish_probations().await,
             RuntimeEventKind::Exited { container, exit } => {
-                self.note(&replica, token, |run| {
+                self.update_run(&replica, token, |run| {
                     run.pid = None;
                     run.message = Some(format!("container {container} ended with {exit}"));
                 });
                 return;
             }
             RuntimeEventKind::Restarting { container, delay } => {
-                self.note(&replica, token, |run| run.restarts += 1);
+                self.update_run(&replica, token, |run| run.restarts += 1);
                 let when = if delay.0 == 0 { String::new() } else { format!(" in {delay}") };
-                self.tell_of(
+                self.record_event(
                     &replica,
                     EventType::Warning,
                     "BackOff",
@@ -73,18 +73,18 @@ impl Workloads {
                 RuntimeFact::Starting
             }
             RuntimeEventKind::Unready { message } => {
-                self.tell_of(&replica, EventType::Warning, "Unhealthy", message.clone());
-                self.note(&replica, token, |run| run.message = Some(message));
+                self.record_event(&replica, EventType::Warning, "Unhealthy", message.clone());
+                self.update_run(&replica, token, |run| run.message = Some(message));
                 RuntimeFact::Starting
             }
             RuntimeEventKind::Finished => RuntimeFact::Finished,
             RuntimeEventKind::Failed { message } => {
-                self.tell_of(&replica, EventType::Warning, "Failed", message.clone());
-                self.note(&replica, token, |run| run.message = Some(message));
+                self.record_event(&replica, EventType::Warning, "Failed", message.clone());
+                self.update_run(&replica, token, |run| run.message = Some(message));
                 RuntimeFact::Failed
             }
             RuntimeEventKind::LeaseExpired => {
-                self.tell_of(
+                self.record_event(
                     &replica,
                     EventType::Warning,
                     "LeaseExpired",
@@ -94,30 +94,31 @@ impl Workloads {
             }
             // The copy is confirmed not to run. The ledger restarts it if it is still wanted.
             RuntimeEventKind::Lost { message } => {
-                self.tell_of(&replica, EventType::Warning, "Lost", message);
-                self.note(&replica, token, |run| run.pid = None);
+                self.record_event(&replica, EventType::Warning, "Lost", message);
+                self.update_run(&replica, token, |run| run.pid = None);
                 RuntimeFact::Stopped
             }
             RuntimeEventKind::Leaving { message } => {
-                self.tell_of(&replica, EventType::Normal, "Leaving", message.clone());
-                self.note(&replica, token, |run| run.message = Some(message));
+                self.record_event(&replica, EventType::Normal, "Leaving", message.clone());
+                self.update_run(&replica, token, |run| run.message = Some(message));
                 RuntimeFact::Leaving
             }
             RuntimeEventKind::Rejected { message } => {
-                self.tell_of(&replica, EventType::Warning, "Rejected", message.clone());
+                self.record_event(&replica, EventType::Warning, "Rejected", message.clone());
                 self.forget(&replica, token);
                 self.wanted.remove(&replica, token);
-                let left = self.left(&replica, token).await;
-                left.map_or(RuntimeFact::Rejected(message), RuntimeFact::Left)
+                let left = self.checkpoint(&replica, token).await;
+                left.map_or(RuntimeFact::Rejected(message), RuntimeFact::Checkpointed)
             }
             // The task that requested the stop reports it, together with the checkpoint.
             RuntimeEventKind::Stopped if self.is_stopping(&replica, token) => return,
             // An earlier agent requested the stop. As after lease expiry, the copy restarts if it is still
             // wanted.
-            RuntimeEventKind::Stopped => {
-                self.left_behind(&replica, token).await.map_or(RuntimeFact::Fenced, RuntimeFact::Left)
-            }
+            RuntimeEventKind::Stopped => self
+                .orphan_checkpoint(&replica, token)
+                .await
+                .map_or(RuntimeFact::Fenced, RuntimeFact::Checkpointed),
         };
-        self.tell_ledger(&replica, token, fact).await;
+        self.report_to_ledger(&replica, token, fact).await;
     }
 }

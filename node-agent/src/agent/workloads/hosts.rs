@@ -16,18 +16,18 @@ use codeco_protocol::messages::{HeldPhase, RunPhase};
 use super::Workloads;
 
 /// Refresh interval while a replica with peers is running.
-const LOOK: Duration = Duration::from_millis(250);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The most recently written lines, by application.
-pub(super) type Written = BTreeMap<AppUid, String>;
+pub(super) type HostsByApp = BTreeMap<AppUid, String>;
 
 impl Workloads {
     /// Keeps the hosts files up to date as replicas move. Never returns.
-    pub(in crate::agent) async fn keep_hosts(self: Arc<Self>) {
+    pub(in crate::agent) async fn maintain_hosts(self: Arc<Self>) {
         loop {
             self.has_peers.notified().await;
             while self.write_hosts().await {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(REFRESH_INTERVAL).await;
             }
         }
     }
@@ -40,7 +40,7 @@ impl Workloads {
             let runs = self.runs();
             runs.iter().filter(|(_, run)| run.has_peers).map(|(replica, _)| replica.app).collect()
         };
-        let lines: Written = apps.into_iter().map(|app| (app, self.addresses(app))).collect();
+        let lines: HostsByApp = apps.into_iter().map(|app| (app, self.addresses(app))).collect();
         if lines != *written {
             let (before, after) = (written.clone(), lines.clone());
             match tokio::task::spawn_blocking(move || write_all(&folder, &before, &after)).await {
@@ -88,7 +88,7 @@ impl Workloads {
     }
 }
 
-fn write_all(folder: &Path, before: &Written, after: &Written) -> io::Result<()> {
+fn write_all(folder: &Path, before: &HostsByApp, after: &HostsByApp) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let machine = fs::read_to_string("/etc/hosts").unwrap_or_default();
     for (app, lines) in after.iter().filter(|(app, lines)| before.get(app) != Some(lines)) {

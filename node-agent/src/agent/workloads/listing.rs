@@ -13,7 +13,7 @@ use crate::runtime::{ReplicaPhase, RunningReplica, boot_now};
 
 impl Workloads {
     /// Returns the ledger's startup inputs: the runtime's copies and their states.
-    pub(in crate::agent) async fn listed(&self, ledger: &Ledger) -> Result<Vec<LedgerInput>, String> {
+    pub(in crate::agent) async fn startup_inputs(&self, ledger: &Ledger) -> Result<Vec<LedgerInput>, String> {
         let running = self.runtime.list().await.map_err(|e| e.to_string())?;
         let kept: Vec<&RunningReplica> =
             running.iter().filter(|r| r.phase != ReplicaPhase::LeaseExpired).collect();
@@ -22,11 +22,12 @@ impl Workloads {
             let (id, token) = (replica.workload.replica.clone(), replica.workload.token);
             self.prepare(&replica.workload).await;
             let mut is_tried = false;
-            self.note(&id, token, |run| {
-                if replica.phase == ReplicaPhase::Running && run.trial.until.is_none() {
-                    run.trial.until = trial_end(replica, run.trial.span, self.runtime.moment());
+            self.update_run(&id, token, |run| {
+                if replica.phase == ReplicaPhase::Running && run.probation.until.is_none() {
+                    run.probation.until =
+                        probation_end(replica, run.probation.span, self.runtime.default_min_ready());
                 }
-                is_tried = run.trial.until.is_some();
+                is_tried = run.probation.until.is_some();
                 run.pid = replica.pid;
                 run.restarts = replica.restarts;
                 if let ReplicaPhase::Failed { message } = &replica.phase {
@@ -41,17 +42,17 @@ impl Workloads {
             };
             inputs.push(LedgerInput::Runtime { replica: id, token, fact });
         }
-        self.on_trial.notify_one();
+        self.probation_started.notify_one();
         for ended in running.iter().filter(|r| r.phase == ReplicaPhase::LeaseExpired) {
             let (replica, token) = (ended.workload.replica.clone(), ended.workload.token);
             inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
         }
         let runs = |replica: &ReplicaId| running.iter().any(|run| run.workload.replica == *replica);
-        let mut heirs = waiting_heirs(ledger);
+        let mut heirs = waiting_fenced_copies(ledger);
         heirs.retain(|(replica, _)| !runs(replica));
         for (replica, token) in heirs {
-            if let Some(left) = self.left_behind(&replica, token).await {
-                inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Left(left) });
+            if let Some(left) = self.orphan_checkpoint(&replica, token).await {
+                inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Checkpointed(left) });
             }
         }
         Ok(inputs)
@@ -60,14 +61,18 @@ impl Workloads {
     /// Returns the checkpoint of a copy that stopped gracefully and was not started by this agent. A plain
     /// restart would not receive that checkpoint. Returns `None` for a copy that this agent starts, because
     /// it may be running again.
-    pub(super) async fn left_behind(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
-        if self.wanted.gate_of(replica, token).is_some() { None } else { self.left(replica, token).await }
+    pub(super) async fn orphan_checkpoint(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
+        if self.wanted.gate_of(replica, token).is_some() {
+            None
+        } else {
+            self.checkpoint(replica, token).await
+        }
     }
 }
 
 /// Returns the end of probation for a copy that an earlier agent started. A copy with restarts may be between
 /// two crashes, so it gets a short new probation. A pod gets none otherwise, because its age is unknown.
-fn trial_end(replica: &RunningReplica, span: Micros, moment: Micros) -> Option<BootTime> {
+fn probation_end(replica: &RunningReplica, span: Micros, moment: Micros) -> Option<BootTime> {
     let now = boot_now();
     let until = if replica.restarts > 0 {
         Some(now + span.min(moment))
@@ -78,7 +83,7 @@ fn trial_end(replica: &RunningReplica, span: Micros, moment: Micros) -> Option<B
 }
 
 /// Returns the fenced copies that would start with the next lease.
-fn waiting_heirs(ledger: &Ledger) -> Vec<(ReplicaId, Token)> {
+fn waiting_fenced_copies(ledger: &Ledger) -> Vec<(ReplicaId, Token)> {
     let waits = |entry: &Entry| {
         let spec = entry.spec.as_ref().filter(|_| entry.run == RunPhase::Waiting);
         spec.is_some_and(|spec| spec.partition == PartitionPolicy::Fence)

@@ -11,14 +11,14 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 
 /// Lock held while starting a copy. All starts of one copy share it.
-pub(super) type Gate = Arc<tokio::sync::Mutex<()>>;
+pub(super) type StartGate = Arc<tokio::sync::Mutex<()>>;
 
 /// The wanted copies, each with its token and start gate.
 #[derive(Debug, Default)]
-pub(super) struct Wanted(Mutex<BTreeMap<ReplicaId, (Token, Gate)>>);
+pub(super) struct DesiredCopies(Mutex<BTreeMap<ReplicaId, (Token, StartGate)>>);
 
-impl Wanted {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, (Token, Gate)>> {
+impl DesiredCopies {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, (Token, StartGate)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -26,19 +26,19 @@ impl Wanted {
     pub(super) fn add(&self, replica: &ReplicaId, token: Token) {
         let mut all = self.all();
         if all.get(replica).is_none_or(|(known, _)| *known != token) {
-            all.insert(replica.clone(), (token, Gate::default()));
+            all.insert(replica.clone(), (token, StartGate::default()));
         }
     }
 
     /// Returns the gate of a copy that is still wanted. Call again after locking the gate, because a stop may
     /// have come in between.
-    pub(super) fn gate_of(&self, replica: &ReplicaId, token: Token) -> Option<Gate> {
+    pub(super) fn gate_of(&self, replica: &ReplicaId, token: Token) -> Option<StartGate> {
         self.all().get(replica).filter(|(known, _)| *known == token).map(|(_, gate)| Arc::clone(gate))
     }
 
     /// Marks the copy with `token`, or an older one, as no longer wanted. The caller must lock the returned
     /// gate before stopping the copy.
-    pub(super) fn remove(&self, replica: &ReplicaId, token: Token) -> Option<Gate> {
+    pub(super) fn remove(&self, replica: &ReplicaId, token: Token) -> Option<StartGate> {
         let mut all = self.all();
         all.get(replica)
             .is_some_and(|(known, _)| *known <= token)
@@ -61,7 +61,7 @@ mod tests {
     #[tokio::test]
     async fn stop_waits_for_every_start_of_its_copy_and_none_comes_after_it() {
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index: 0 };
-        let wanted = Wanted::default();
+        let wanted = DesiredCopies::default();
         wanted.add(&replica, token(1));
         let first = wanted.gate_of(&replica, token(1)).unwrap();
         let under_way = first.lock().await;
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn order_to_stop_an_older_copy_leaves_the_newer_one_wanted() {
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index: 0 };
-        let wanted = Wanted::default();
+        let wanted = DesiredCopies::default();
         wanted.add(&replica, token(2));
         assert!(wanted.remove(&replica, token(1)).is_none());
         assert!(wanted.gate_of(&replica, token(2)).is_some() && wanted.gate_of(&replica, token(1)).is_none());

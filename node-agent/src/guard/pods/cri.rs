@@ -14,9 +14,9 @@ use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
 /// Timeout of one request.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for stopping a pod, which includes tearing down its network.
-const END_MAX: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct SandboxFilter {
@@ -132,7 +132,7 @@ impl Cri {
         endpoint.map(|endpoint| Self(endpoint.connect_lazy())).map_err(|error| error.to_string())
     }
 
-    async fn ask<Q, A>(&self, method: &'static str, question: Q, time_max: Duration) -> Result<A, String>
+    async fn call<Q, A>(&self, method: &'static str, question: Q, time_max: Duration) -> Result<A, String>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -154,14 +154,14 @@ impl Cri {
         let label_selector = HashMap::from([(label.0.to_owned(), label.1.to_owned())]);
         let question = ListPodSandboxRequest { filter: Some(SandboxFilter { label_selector }) };
         let method = "/runtime.v1.RuntimeService/ListPodSandbox";
-        self.ask(method, question, ANSWER_MAX).await.map(|answer: ListPodSandboxResponse| answer.items)
+        self.call(method, question, REQUEST_TIMEOUT).await.map(|answer: ListPodSandboxResponse| answer.items)
     }
 
     /// Lists the containers of a sandbox.
     pub(super) async fn containers(&self, sandbox: &str) -> Result<Vec<Container>, String> {
         let filter = Some(ContainerFilter { pod_sandbox_id: sandbox.to_owned() });
         let method = "/runtime.v1.RuntimeService/ListContainers";
-        let answer = self.ask(method, ListContainersRequest { filter }, ANSWER_MAX).await;
+        let answer = self.call(method, ListContainersRequest { filter }, REQUEST_TIMEOUT).await;
         answer.map(|answer: ListContainersResponse| answer.containers)
     }
 
@@ -178,15 +178,15 @@ impl Cri {
 
     async fn pid(&self, method: &'static str, id: &str) -> Option<i32> {
         let question = StatusRequest { id: id.to_owned(), verbose: true };
-        let answer: StatusResponse = self.ask(method, question, ANSWER_MAX).await.ok()?;
+        let answer: StatusResponse = self.call(method, question, REQUEST_TIMEOUT).await.ok()?;
         let info: serde_json::Value = serde_json::from_str(answer.info.get("info")?).ok()?;
         info.get("pid")?.as_i64()?.try_into().ok().filter(|pid| *pid > 0)
     }
 
     /// Kills a sandbox and all its containers. Nothing can be started in it afterwards.
-    pub(super) async fn end(&self, sandbox: &str) -> Result<(), String> {
+    pub(super) async fn stop_sandbox(&self, sandbox: &str) -> Result<(), String> {
         let question = StopPodSandboxRequest { pod_sandbox_id: sandbox.to_owned() };
         let method = "/runtime.v1.RuntimeService/StopPodSandbox";
-        self.ask(method, question, END_MAX).await.map(|_: Empty| ())
+        self.call(method, question, STOP_TIMEOUT).await.map(|_: Empty| ())
     }
 }

@@ -21,9 +21,9 @@
 //! | `cri` | the container runtime's interface |
 //! | `persist` | the state that outlives this process |
 
+mod allow_list;
 mod cri;
-mod keep;
-mod wards;
+mod persist;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -36,10 +36,10 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
 use rustix::process::pidfd_send_signal;
 
-use self::keep::Kept;
-use self::wards::{PACE_WARY, PodName, Wards};
-use self::watch::{Order, Process, Told, Watch};
-use super::engine::{Engine, Heritage, News, Start};
+use self::allow_list::{PodAllowList, PodName, SCAN_INTERVAL_FAST};
+use self::persist::StateUpdate;
+use self::watch::{Order, Process, Watch, WatchUpdate};
+use super::engine::{ContainerEvent, Engine, RecoveredState, SpawnProgress};
 use super::options::GuardOptions;
 use super::procfs;
 use super::server::OpenError;
@@ -52,7 +52,7 @@ use crate::runtime::{Exit, RuntimeEvent, RuntimeEventKind, boot_now};
 pub(crate) const LABEL: &str = "codeco.he-codeco.eu/fence";
 
 /// Time after a process starts during which more processes of its pod are expected.
-const WARY_FOR: Micros = Micros::from_secs(10);
+const FAST_SCAN_PERIOD: Micros = Micros::from_secs(10);
 
 /// Returns the environment entries that identify the processes of a pod.
 fn marks_of(workload: &Workload) -> [String; 2] {
@@ -64,25 +64,26 @@ fn marks_of(workload: &Workload) -> [String; 2] {
 #[derive(Debug)]
 pub(crate) struct Pods {
     watch: Watch,
-    keep: Sender<Kept>,
-    wards: Wards,
+    persister: Sender<StateUpdate>,
+    allow_list: PodAllowList,
     allowed: BTreeMap<Slot, Workload>,
     /// Known processes of each live sandbox.
     processes: BTreeMap<String, (PodName, Vec<Process>)>,
     /// Number of the scan in progress.
-    looking: Option<u64>,
-    look_at: BootTime,
+    current_scan: Option<u64>,
+    next_scan_at: BootTime,
     /// Scan frequently until this time, because a process has started recently and more may follow.
-    wary_until: BootTime,
+    fast_scan_until: BootTime,
     silent: bool,
     leaving: bool,
 }
 
 impl Engine for Pods {
-    fn open(options: &GuardOptions) -> Result<(Self, Heritage), OpenError> {
+    fn open(options: &GuardOptions) -> Result<(Self, RecoveredState), OpenError> {
         let failed = |what| move |source| OpenError::System { what, source };
         let socket = options.cri.clone().unwrap_or_default();
-        let (keep, heritage) = keep::open(&options.state_folder).map_err(failed("read what it had kept"))?;
+        let (keep, heritage) =
+            persist::open(&options.state_folder).map_err(failed("read what it had kept"))?;
         // A guard with workloads must not exit because the container runtime is down; it may come back.
         if heritage.workloads.is_empty() && !options.standby {
             std::os::unix::net::UnixStream::connect(&socket)
@@ -92,13 +93,13 @@ impl Engine for Pods {
             .map_err(failed("start the thread that watches pods"))?;
         let engine = Self {
             watch,
-            keep,
-            wards: Wards::default(),
+            persister: keep,
+            allow_list: PodAllowList::default(),
             allowed: BTreeMap::new(),
             processes: BTreeMap::new(),
-            looking: None,
-            look_at: BootTime::default(),
-            wary_until: BootTime::default(),
+            current_scan: None,
+            next_scan_at: BootTime::default(),
+            fast_scan_until: BootTime::default(),
             silent: false,
             leaving: false,
         };
@@ -106,20 +107,20 @@ impl Engine for Pods {
     }
 
     /// Allows the pod to run. The agent asks the kubelet to start it.
-    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<Start, SpawnFailure> {
+    fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<SpawnProgress, SpawnFailure> {
         let Some(container) = workload.spec.containers.get(slot.container) else {
             return Err(SpawnFailure::Permanent("its specification is gone".into()));
         };
         let pod = PodName { namespace: workload.spec.namespace.to_string(), name: container.name.clone() };
-        self.wards.allow(slot.clone(), pod);
+        self.allow_list.allow(slot.clone(), pod);
         self.allowed.insert(slot.clone(), workload.clone());
-        self.keep_allowed();
-        Ok(Start::Made)
+        self.persist_allowed();
+        Ok(SpawnProgress::Made)
     }
 
     fn signal(&mut self, slot: &Slot, signal: Signal) {
         let kill = signal == Signal::Kill;
-        let Some(pod) = self.wards.end(slot, kill).cloned() else { return };
+        let Some(pod) = self.allow_list.mark_stopping(slot, kill).cloned() else { return };
         let sandboxes = self.processes.iter().filter(|(_, (of, _))| *of == pod);
         let is_known = sandboxes.clone().any(|(_, (_, all))| all.iter().any(|process| process.of_container));
         if let Some(workload) = self.allowed.get(slot).filter(|_| kill && !is_known) {
@@ -127,48 +128,50 @@ impl Engine for Pods {
         }
         for (sandbox, (_, processes)) in sandboxes {
             if kill {
-                end(sandbox, processes, &self.watch);
+                kill_sandbox(sandbox, processes, &self.watch);
             } else {
                 let mains = processes.iter().filter(|process| process.of_container);
                 mains.for_each(|process| send(process, rustix::process::Signal::TERM));
             }
         }
-        self.look_at = BootTime::default();
+        self.next_scan_at = BootTime::default();
     }
 
     fn observe(&mut self, event: &RuntimeEvent) {
         if event.kind.is_terminal() {
             self.allowed.retain(|slot, _| slot.replica != event.replica);
-            self.keep_allowed();
+            self.persist_allowed();
         }
         if event.kind == RuntimeEventKind::Stopped {
-            self.wards.forget(&event.replica);
+            self.allow_list.forget(&event.replica);
         }
     }
 
     fn extend_lease(&mut self, until: BootTime) {
         // If the writer thread is gone, the guard continues, but recovers less state after a restart.
-        let _ = self.keep.send(Kept::Lease(until));
+        let _ = self.persister.send(StateUpdate::Lease(until));
     }
 
-    fn add_to<'a>(&'a self, sources: &mut Sources<'a>) {
-        sources.add(Source::Pods, self.watch.bell.as_fd(), false);
+    fn register_sources<'a>(&'a self, sources: &mut Sources<'a>) {
+        sources.add(Source::Pods, self.watch.wakeup.as_fd(), false);
     }
 
-    fn hear(&mut self, source: &Source, now: BootTime) -> Vec<News> {
+    fn on_ready(&mut self, source: &Source, now: BootTime) -> Vec<ContainerEvent> {
         if *source != Source::Pods {
             return Vec::new();
         }
         let mut rings = [0; 64];
-        match self.watch.bell.read(&mut rings) {
+        match self.watch.wakeup.read(&mut rings) {
             Ok(0) => give_up(),
-            Err(error) if error.kind() != io::ErrorKind::WouldBlock => say!("the bell is broken: {error}"),
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
+                guard_log!("the bell is broken: {error}")
+            }
             _ => {}
         }
         let mut news = Vec::new();
         loop {
-            match self.watch.told.try_recv() {
-                Ok(told) => news.extend(self.take_note(told, now)),
+            match self.watch.updates.try_recv() {
+                Ok(told) => news.extend(self.handle_update(told, now)),
                 Err(TryRecvError::Empty) => return news,
                 Err(TryRecvError::Disconnected) => give_up(),
             }
@@ -176,13 +179,13 @@ impl Engine for Pods {
     }
 
     fn deadline(&self) -> Option<BootTime> {
-        self.looking.is_none().then_some(self.look_at)
+        self.current_scan.is_none().then_some(self.next_scan_at)
     }
 
-    fn look(&mut self, now: BootTime) -> Vec<News> {
-        if self.looking.is_none() && now >= self.look_at {
-            self.looking = Some(self.wards.begin_look());
-            if self.watch.orders.send(Order::Look).is_err() {
+    fn tick(&mut self, now: BootTime) -> Vec<ContainerEvent> {
+        if self.current_scan.is_none() && now >= self.next_scan_at {
+            self.current_scan = Some(self.allow_list.begin_scan());
+            if self.watch.orders.send(Order::Scan).is_err() {
                 give_up();
             }
         }
@@ -191,7 +194,7 @@ impl Engine for Pods {
 
     /// Returns `true` as long as a kubelet might still start a pod that was stopped.
     fn is_needed(&self) -> bool {
-        !self.wards.is_empty()
+        !self.allow_list.is_empty()
     }
 
     fn is_leaving(&self) -> bool {
@@ -200,20 +203,20 @@ impl Engine for Pods {
 }
 
 impl Pods {
-    fn keep_allowed(&self) {
+    fn persist_allowed(&self) {
         // A missing writer thread is tolerated, as in `extend_lease`.
-        let _ = self.keep.send(Kept::Allowed(self.allowed.values().cloned().collect()));
+        let _ = self.persister.send(StateUpdate::Allowed(self.allowed.values().cloned().collect()));
     }
 
-    fn take_note(&mut self, told: Told, now: BootTime) -> Vec<News> {
-        match told {
-            Told::Pods(seen, fresh) => {
+    fn handle_update(&mut self, update: WatchUpdate, now: BootTime) -> Vec<ContainerEvent> {
+        match update {
+            WatchUpdate::Pods(seen, fresh) => {
                 if std::mem::take(&mut self.silent) {
-                    say!("the container runtime answers again");
+                    guard_log!("the container runtime answers again");
                 }
                 self.processes.retain(|id, _| seen.iter().any(|found| found.sandbox == *id && found.alive));
                 if !fresh.is_empty() {
-                    self.wary_until = now + WARY_FOR;
+                    self.fast_scan_until = now + FAST_SCAN_PERIOD;
                 }
                 for (id, process) in fresh {
                     if let Some(found) = seen.iter().find(|found| found.sandbox == id) {
@@ -222,26 +225,30 @@ impl Pods {
                         entry.1.push(process);
                     }
                 }
-                let verdict = self.wards.judge(self.looking.take().unwrap_or_default(), &seen);
+                let verdict =
+                    self.allow_list.evaluate_scan(self.current_scan.take().unwrap_or_default(), &seen);
                 for sandbox in &verdict.condemned {
                     let processes = self.processes.get(sandbox).map_or(&[][..], |(_, processes)| processes);
-                    end(sandbox, processes, &self.watch);
+                    kill_sandbox(sandbox, processes, &self.watch);
                 }
-                let pace = self.wards.pace();
-                self.look_at = now + if now < self.wary_until { pace.min(PACE_WARY) } else { pace };
-                let ended = |slot: Slot| [News::Exited(slot.clone(), Exit::Signal(9)), News::Gone(slot)];
+                let pace = self.allow_list.scan_interval();
+                self.next_scan_at =
+                    now + if now < self.fast_scan_until { pace.min(SCAN_INTERVAL_FAST) } else { pace };
+                let ended = |slot: Slot| {
+                    [ContainerEvent::Exited(slot.clone(), Exit::Signal(9)), ContainerEvent::Gone(slot)]
+                };
                 verdict.gone.into_iter().flat_map(ended).collect()
             }
-            Told::Silent(why) => {
+            WatchUpdate::Unreachable(why) => {
                 if !std::mem::replace(&mut self.silent, true) {
-                    say!("the container runtime does not answer: {why}");
+                    guard_log!("the container runtime does not answer: {why}");
                 }
-                self.looking = None;
-                self.look_at = now + self.wards.pace();
+                self.current_scan = None;
+                self.next_scan_at = now + self.allow_list.scan_interval();
                 Vec::new()
             }
-            Told::Leave => {
-                say!("asked to end: it will once nothing runs that needs a guard");
+            WatchUpdate::Leave => {
+                guard_log!("asked to end: it will once nothing runs that needs a guard");
                 self.leaving = true;
                 Vec::new()
             }
@@ -250,9 +257,9 @@ impl Pods {
 }
 
 /// Kills the known processes of a sandbox, and asks the container runtime to stop the rest.
-fn end(sandbox: &str, processes: &[Process], watch: &Watch) {
+fn kill_sandbox(sandbox: &str, processes: &[Process], watch: &Watch) {
     processes.iter().for_each(|process| send(process, rustix::process::Signal::KILL));
-    if watch.orders.send(Order::End(sandbox.to_owned())).is_err() {
+    if watch.orders.send(Order::Stop(sandbox.to_owned())).is_err() {
         give_up();
     }
 }
@@ -261,12 +268,12 @@ fn send(process: &Process, signal: rustix::process::Signal) {
     if let Err(error) = pidfd_send_signal(&process.handle, signal)
         && error != rustix::io::Errno::SRCH
     {
-        say!("a process of a pod cannot be signalled: {error}");
+        guard_log!("a process of a pod cannot be signalled: {error}");
     }
 }
 
 /// Exits the process. Without the watcher thread this guard cannot work, so another guard must take the lock.
 fn give_up() -> ! {
-    say!("the thread that watches pods has ended, and so does this guard at {}", boot_now().0);
+    guard_log!("the thread that watches pods has ended, and so does this guard at {}", boot_now().0);
     std::process::exit(1)
 }

@@ -13,17 +13,17 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 
+use super::allow_list::{ListedSandbox, PodName};
 use super::cri::{ContainerState, Cri, Sandbox, SandboxState};
-use super::wards::{PodName, Seen};
 
 /// A request from the guard to the watcher thread. At most one scan, and one stop per sandbox, is in progress
 /// at a time.
 #[derive(Debug)]
 pub(super) enum Order {
     /// List the pods.
-    Look,
+    Scan,
     /// Stop this sandbox.
-    End(String),
+    Stop(String),
 }
 
 /// A process of a pod.
@@ -36,11 +36,11 @@ pub(super) struct Process {
 
 /// A message from the watcher thread to the guard.
 #[derive(Debug)]
-pub(super) enum Told {
+pub(super) enum WatchUpdate {
     /// All pods, and the newly discovered processes with their sandbox ids.
-    Pods(Vec<Seen>, Vec<(String, Process)>),
+    Pods(Vec<ListedSandbox>, Vec<(String, Process)>),
     /// The container runtime does not respond.
-    Silent(String),
+    Unreachable(String),
     /// The guard has received SIGTERM.
     Leave,
 }
@@ -49,22 +49,22 @@ pub(super) enum Told {
 #[derive(Debug)]
 pub(super) struct Watch {
     pub(super) orders: UnboundedSender<Order>,
-    pub(super) told: mpsc::Receiver<Told>,
+    pub(super) updates: mpsc::Receiver<WatchUpdate>,
     /// Wake-up pipe. Becomes readable when an update has been sent.
-    pub(super) bell: PipeReader,
+    pub(super) wakeup: PipeReader,
 }
 
-struct Teller {
-    told: mpsc::Sender<Told>,
-    bell: PipeWriter,
+struct UpdateSender {
+    updates: mpsc::Sender<WatchUpdate>,
+    wakeup: PipeWriter,
 }
 
-impl Teller {
-    fn tell(&mut self, told: Told) {
+impl UpdateSender {
+    fn send(&mut self, update: WatchUpdate) {
         // Errors are harmless: without a receiver the process is exiting, and a full pipe is already
         // readable.
-        let _ = self.told.send(told);
-        let _ = self.bell.write(&[0]);
+        let _ = self.updates.send(update);
+        let _ = self.wakeup.write(&[0]);
     }
 }
 
@@ -72,18 +72,18 @@ impl Watch {
     /// Starts the thread. `label` selects the pods to watch.
     pub(super) fn start(socket: PathBuf, label: (&'static str, String)) -> io::Result<Self> {
         let (orders, order_queue) = unbounded_channel();
-        let (teller, told) = mpsc::channel();
+        let (teller, updates) = mpsc::channel();
         let (bell, ringer) = io::pipe()?;
         ioctl_fionbio(&bell, true)?;
         ioctl_fionbio(&ringer, true)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let teller = Teller { told: teller, bell: ringer };
+        let teller = UpdateSender { updates: teller, wakeup: ringer };
         thread::Builder::new().name("pods".into()).spawn(move || {
             if let Err(error) = runtime.block_on(serve(socket, label, order_queue, teller)) {
-                say!("the container runtime cannot be asked: {error}");
+                guard_log!("the container runtime cannot be asked: {error}");
             }
         })?;
-        Ok(Self { orders, told, bell })
+        Ok(Self { orders, updates, wakeup: bell })
     }
 }
 
@@ -91,57 +91,57 @@ async fn serve(
     socket: PathBuf,
     label: (&'static str, String),
     mut orders: UnboundedReceiver<Order>,
-    mut teller: Teller,
+    mut sender: UpdateSender,
 ) -> Result<(), String> {
     let cri = Cri::new(&socket)?;
     let mut leave = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
-    let (mut looks, mut ends) = (JoinSet::new(), JoinSet::new());
-    let (mut eyes, mut ending) = (Some(Eyes::default()), BTreeSet::new());
+    let (mut scans, mut ends) = (JoinSet::new(), JoinSet::new());
+    let (mut scanner, mut ending) = (Some(PodScanner::default()), BTreeSet::new());
     loop {
         tokio::select! {
             order = orders.recv() => match order {
                 None => return Ok(()),
-                Some(Order::Look) => {
-                    let (cri, label, mut eyes) = (cri.clone(), label.clone(), eyes.take().unwrap_or_default());
-                    looks.spawn(async move {
-                        let found = eyes.look(&cri, (label.0, &label.1)).await;
+                Some(Order::Scan) => {
+                    let (cri, label, mut eyes) = (cri.clone(), label.clone(), scanner.take().unwrap_or_default());
+                    scans.spawn(async move {
+                        let found = eyes.scan(&cri, (label.0, &label.1)).await;
                         (eyes, found)
                     });
                 }
-                Some(Order::End(sandbox)) => if ending.insert(sandbox.clone()) {
+                Some(Order::Stop(sandbox)) => if ending.insert(sandbox.clone()) {
                     let cri = cri.clone();
                     ends.spawn(async move {
-                        let result = cri.end(&sandbox).await;
+                        let result = cri.stop_sandbox(&sandbox).await;
                         (sandbox, result)
                     });
                 }
             },
-            Some(Ok((seeing, found))) = looks.join_next() => {
-                eyes = Some(seeing);
-                teller.tell(found.unwrap_or_else(Told::Silent));
+            Some(Ok((seeing, found))) = scans.join_next() => {
+                scanner = Some(seeing);
+                sender.send(found.unwrap_or_else(WatchUpdate::Unreachable));
             }
             Some(Ok((sandbox, result))) = ends.join_next() => {
                 if let Err(error) = result {
-                    say!("pod sandbox {sandbox} is not ended yet: {error}");
+                    guard_log!("pod sandbox {sandbox} is not ended yet: {error}");
                 }
                 ending.remove(&sandbox);
             }
-            _ = leave.recv() => teller.tell(Told::Leave),
+            _ = leave.recv() => sender.send(WatchUpdate::Leave),
         }
     }
 }
 
 /// Scans the pods, and caches results that need not be requested again.
 #[derive(Debug, Default)]
-struct Eyes {
+struct PodScanner {
     /// Sandboxes in which nothing runs and nothing can be started.
     over: BTreeSet<String>,
     /// Containers and sandboxes whose processes have been reported, by sandbox.
     known: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl Eyes {
-    async fn look(&mut self, cri: &Cri, label: (&str, &str)) -> Result<Told, String> {
+impl PodScanner {
+    async fn scan(&mut self, cri: &Cri, label: (&str, &str)) -> Result<WatchUpdate, String> {
         let sandboxes = cri.sandboxes(label).await?;
         let is_listed = |id: &String| sandboxes.iter().any(|sandbox| sandbox.id == *id);
         self.over.retain(is_listed);
@@ -153,13 +153,13 @@ impl Eyes {
                 self.over.insert(sandbox.id.clone());
             }
             let of = sandbox.metadata.unwrap_or_default();
-            seen.push(Seen {
+            seen.push(ListedSandbox {
                 sandbox: sandbox.id,
                 pod: PodName { namespace: of.namespace, name: of.name },
                 alive,
             });
         }
-        Ok(Told::Pods(seen, fresh))
+        Ok(WatchUpdate::Pods(seen, fresh))
     }
 
     /// Returns `true` if a process is running in the sandbox or could be started in it. Adds newly discovered
@@ -173,7 +173,7 @@ impl Eyes {
         let known = self.known.entry(sandbox.id.clone()).or_default();
         let is_ready = sandbox.state != SandboxState::NotReady as i32;
         if is_ready && known.insert(sandbox.id.clone()) {
-            let process = hold(cri.pid_of_sandbox(&sandbox.id).await, &sandbox.id, false);
+            let process = open_process(cri.pid_of_sandbox(&sandbox.id).await, &sandbox.id, false);
             fresh.extend(process.map(|process| (sandbox.id.clone(), process)));
         }
         let mut alive = is_ready;
@@ -184,7 +184,7 @@ impl Eyes {
             }
             alive = true;
             if known.insert(container.id.clone()) {
-                let process = hold(cri.pid_of_container(&container.id).await, &container.id, true);
+                let process = open_process(cri.pid_of_container(&container.id).await, &container.id, true);
                 fresh.extend(process.map(|process| (sandbox.id.clone(), process)));
             }
         }
@@ -194,7 +194,7 @@ impl Eyes {
 
 /// Opens a pidfd for `pid` if it names the same process here as in the container runtime, verified by the id
 /// in its control group. Returns `None` in a pod that cannot see the node's processes.
-fn hold(pid: Option<i32>, id: &str, of_container: bool) -> Option<Process> {
+fn open_process(pid: Option<i32>, id: &str, of_container: bool) -> Option<Process> {
     let pid = pid?;
     let handle = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
     let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;

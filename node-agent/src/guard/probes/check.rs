@@ -5,42 +5,42 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_protocol::api::{Check, Probe};
+use codeco_protocol::api::{Probe, ProbeAction};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
 use tonic::codegen::http::uri::PathAndQuery;
 
-use crate::guard::setup::Surroundings;
+use crate::guard::setup::ProcessEnvironment;
 
 /// Default host for checks, since processes share their node's network.
 const OWN_HOST: &str = "127.0.0.1";
 const MESSAGE_LEN_MAX: usize = 300;
 
 /// Runs the check; the error is the reason for its failure.
-pub(super) fn run(probe: &Probe, surroundings: &Surroundings) -> Result<(), String> {
+pub(super) fn run(probe: &Probe, surroundings: &ProcessEnvironment) -> Result<(), String> {
     let timeout = probe.timeout;
     let outcome = match &probe.check {
-        Check::Exec(words) => exec(words, surroundings, timeout),
-        Check::Http { tls, host, port, path, headers } => {
+        ProbeAction::Exec(words) => exec(words, surroundings, timeout),
+        ProbeAction::Http { tls, host, port, path, headers } => {
             let (scheme, host) = (if *tls { "https" } else { "http" }, host.as_deref().unwrap_or(OWN_HOST));
             let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
             let url = format!("{scheme}://{host}:{port}/{}", path.trim_start_matches('/'));
             http(&url, headers, timeout).map_err(|why| format!("{url}: {why}"))
         }
-        Check::Tcp { host, port } => tcp(host.as_deref().unwrap_or(OWN_HOST), *port, timeout)
+        ProbeAction::Tcp { host, port } => tcp(host.as_deref().unwrap_or(OWN_HOST), *port, timeout)
             .map_err(|why| format!("port {port}: {why}")),
-        Check::Grpc { port, service } => {
+        ProbeAction::Grpc { port, service } => {
             grpc(*port, service, timeout).map_err(|why| format!("port {port}: {why}"))
         }
     };
     outcome.map_err(|why| why[..why.floor_char_boundary(MESSAGE_LEN_MAX)].to_owned())
 }
 
-fn late(timeout: Duration) -> String {
+fn timeout_message(timeout: Duration) -> String {
     format!("no answer within {} s", timeout.as_secs())
 }
 
-fn exec(words: &[String], surroundings: &Surroundings, timeout: Duration) -> Result<(), String> {
+fn exec(words: &[String], surroundings: &ProcessEnvironment, timeout: Duration) -> Result<(), String> {
     let (program, arguments) = words.split_first().ok_or("it has no command")?;
     let mut command = surroundings.command(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -55,7 +55,7 @@ fn exec(words: &[String], surroundings: &Surroundings, timeout: Duration) -> Res
     let _ = child.kill();
     match child.wait().map_err(|error| error.to_string())? {
         status if status.success() => Ok(()),
-        _ if ended == Ok(0) => Err(format!("{program}: {}", late(timeout))),
+        _ if ended == Ok(0) => Err(format!("{program}: {}", timeout_message(timeout))),
         status => Err(format!("{program} ended with {status}")),
     }
 }
@@ -72,7 +72,7 @@ fn http(url: &str, headers: &[(String, String)], timeout: Duration) -> Result<()
     match request.call().map(|response| response.status().as_u16()) {
         Ok(200..400) => Ok(()),
         Ok(status) => Err(format!("status {status}")),
-        Err(ureq::Error::Timeout(_)) => Err(late(timeout)),
+        Err(ureq::Error::Timeout(_)) => Err(timeout_message(timeout)),
         Err(ureq::Error::Io(error)) => Err(error.to_string()),
         Err(error) => Err(error.to_string()),
     }
@@ -121,5 +121,5 @@ fn grpc(port: u16, service: &str, timeout: Duration) -> Result<(), String> {
         .map_err(|error| error.to_string())?;
     runtime
         .block_on(async { tokio::time::timeout(timeout, ask).await })
-        .unwrap_or_else(|_| Err(late(timeout)))
+        .unwrap_or_else(|_| Err(timeout_message(timeout)))
 }

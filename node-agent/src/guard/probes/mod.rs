@@ -8,13 +8,13 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::net::UnixStream;
 use std::thread::{self, JoinHandle};
 
-use codeco_protocol::api::{Check, Probe, ProbeKind};
+use codeco_protocol::api::{Probe, ProbeAction, ProbeKind};
 use codeco_protocol::units::BootTime;
 
-use super::line::Line;
-use super::setup::Surroundings;
+use super::init_socket::InitSocket;
+use super::setup::ProcessEnvironment;
+pub(super) use rules::ProbeVerdict;
 use rules::Rules;
-pub(super) use rules::Verdict;
 
 /// The number of a probe and the result of its check.
 type Outcome = (u8, Result<(), String>);
@@ -23,8 +23,8 @@ type Outcome = (u8, Result<(), String>);
 /// init from noticing lease expiry.
 pub(super) struct Probes {
     rules: Rules,
-    surroundings: Surroundings,
-    outcomes: Line,
+    surroundings: ProcessEnvironment,
+    outcomes: InitSocket,
     sender: UnixStream,
     /// Threads of `exec` checks, which may start a process.
     commands: Vec<JoinHandle<()>>,
@@ -34,13 +34,13 @@ impl Probes {
     pub(super) fn new(
         now: BootTime,
         probes: Vec<(ProbeKind, Probe)>,
-        surroundings: Surroundings,
+        surroundings: ProcessEnvironment,
     ) -> io::Result<Self> {
         let (ours, sender) = UnixStream::pair()?;
         Ok(Self {
             rules: Rules::new(now, probes),
             surroundings,
-            outcomes: Line::new(ours)?,
+            outcomes: InitSocket::new(ours)?,
             sender,
             commands: Vec::new(),
         })
@@ -70,7 +70,7 @@ impl Probes {
     }
 
     /// Collects finished checks and starts those that are due.
-    pub(super) fn look(&mut self, now: BootTime) -> Vec<Verdict> {
+    pub(super) fn tick(&mut self, now: BootTime) -> Vec<ProbeVerdict> {
         let mut verdicts = Vec::new();
         while let Some((number, outcome)) = self.outcomes.receive::<Outcome>() {
             verdicts.extend(self.rules.handle_outcome(now, number, outcome));
@@ -85,8 +85,9 @@ impl Probes {
     }
 
     fn begin(&mut self, number: u8, probe: Probe) -> io::Result<()> {
-        let (mut sender, surroundings) = (Line::new(self.sender.try_clone()?)?, self.surroundings.clone());
-        let is_command = matches!(probe.check, Check::Exec(_));
+        let (mut sender, surroundings) =
+            (InitSocket::new(self.sender.try_clone()?)?, self.surroundings.clone());
+        let is_command = matches!(probe.check, ProbeAction::Exec(_));
         let ask = move || sender.send(&(number, check::run(&probe, &surroundings)));
         let thread = thread::Builder::new().name("probe".into()).spawn(ask)?;
         self.commands.extend(is_command.then_some(thread));

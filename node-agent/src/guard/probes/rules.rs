@@ -13,7 +13,7 @@ const UNREADY_PERIOD_MAX: Duration = Duration::from_secs(1);
 
 /// A change in a container's health, as determined by its probes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::guard) enum Verdict {
+pub(in crate::guard) enum ProbeVerdict {
     Ready,
     Unready(String),
     /// The container must be stopped. Holds the reason and the probe's grace period, if it has one.
@@ -21,7 +21,7 @@ pub(in crate::guard) enum Verdict {
 }
 
 #[derive(Debug)]
-struct Asked {
+struct ScheduledProbe {
     kind: ProbeKind,
     probe: Probe,
     /// Time of the next check. `None` while a check is running, and once the probe is finished.
@@ -33,7 +33,7 @@ struct Asked {
 
 #[derive(Debug)]
 pub(super) struct Rules {
-    all: Vec<Asked>,
+    all: Vec<ScheduledProbe>,
     /// True once the startup probe has passed, or if there is none.
     started: bool,
     ready: bool,
@@ -48,7 +48,7 @@ impl Rules {
         let has = |wanted| probes.iter().any(|(kind, _)| *kind == wanted);
         let (started, ready) =
             (!has(ProbeKind::Startup), !has(ProbeKind::Startup) && !has(ProbeKind::Readiness));
-        let asked = |(kind, probe): (_, Probe)| Asked {
+        let asked = |(kind, probe): (_, Probe)| ScheduledProbe {
             kind,
             due: Some(now + micros(probe.initial_delay)),
             probe,
@@ -96,7 +96,7 @@ impl Rules {
         now: BootTime,
         number: u8,
         outcome: Result<(), String>,
-    ) -> Option<Verdict> {
+    ) -> Option<ProbeVerdict> {
         let has_readiness = self.all.iter().any(|asked| asked.kind == ProbeKind::Readiness);
         let asked = self.all.get_mut(usize::from(number))?;
         (asked.passed, asked.failed) =
@@ -111,31 +111,31 @@ impl Rules {
                 period = if self.ready { period } else { period.min(UNREADY_PERIOD_MAX) };
             }
             (_, Some(why)) => {
-                let verdict = Verdict::Unhealthy(why.clone(), asked.probe.grace.map(micros));
+                let verdict = ProbeVerdict::Unhealthy(why.clone(), asked.probe.grace.map(micros));
                 self.stop();
                 return Some(verdict);
             }
             (ProbeKind::Startup, None) if asked.passed > 0 => {
                 (self.started, self.ready) = (true, !has_readiness);
-                return self.ready.then_some(Verdict::Ready);
+                return self.ready.then_some(ProbeVerdict::Ready);
             }
             (ProbeKind::Startup | ProbeKind::Liveness, None) => {}
         }
         asked.due = Some(now + micros(period));
-        failure.map(Verdict::Unready).or((self.ready && !was_ready).then_some(Verdict::Ready))
+        failure.map(ProbeVerdict::Unready).or((self.ready && !was_ready).then_some(ProbeVerdict::Ready))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use codeco_protocol::api::Check;
+    use codeco_protocol::api::ProbeAction;
 
     use super::*;
 
     fn probe(delay: u64, successes: u64) -> Probe {
         let (initial_delay, period) = (Duration::from_secs(delay), Duration::from_secs(10));
         Probe {
-            check: Check::Exec(Vec::new()),
+            check: ProbeAction::Exec(Vec::new()),
             initial_delay,
             period,
             timeout: period,
@@ -147,32 +147,32 @@ mod tests {
 
     /// Feeds `outcomes` to the checks as they become due (`+` passes). Returns the second, probe number and
     /// verdict of each check.
-    fn play(probes: Vec<(ProbeKind, Probe)>, outcomes: &str) -> String {
+    fn run_script(probes: Vec<(ProbeKind, Probe)>, outcomes: &str) -> String {
         let (mut rules, mut now) = (Rules::new(BootTime(0), probes), BootTime(0));
-        let (mut outcomes, mut told) = (outcomes.chars(), Vec::new());
+        let (mut outcomes, mut trace) = (outcomes.chars(), Vec::new());
         while let Some(due) = rules.deadline() {
             now = now.max(due);
             for (number, _) in rules.take_due(now) {
-                let Some(outcome) = outcomes.next() else { return told.join(" ") };
+                let Some(outcome) = outcomes.next() else { return trace.join(" ") };
                 let verdict = match rules.handle_outcome(
                     now,
                     number,
                     if outcome == '+' { Ok(()) } else { Err("no".into()) },
                 ) {
                     None => "",
-                    Some(Verdict::Ready) => ":ready",
-                    Some(Verdict::Unready(_)) => ":unready",
-                    Some(Verdict::Unhealthy(..)) => ":unhealthy",
+                    Some(ProbeVerdict::Ready) => ":ready",
+                    Some(ProbeVerdict::Unready(_)) => ":unready",
+                    Some(ProbeVerdict::Unhealthy(..)) => ":unhealthy",
                 };
-                told.push(format!("{}#{number}{verdict}", now.0 / 1_000_000));
+                trace.push(format!("{}#{number}{verdict}", now.0 / 1_000_000));
             }
         }
-        told.join(" ")
+        trace.join(" ")
     }
 
     #[test]
     fn readiness_changes_only_with_its_thresholds_and_is_asked_sooner_while_unready() {
-        let told = play(vec![(ProbeKind::Readiness, probe(5, 2))], "+-++-+---++");
+        let told = run_script(vec![(ProbeKind::Readiness, probe(5, 2))], "+-++-+---++");
         assert_eq!(told, "5#0 6#0 7#0 8#0:ready 18#0 28#0 38#0 48#0:unready 49#0 50#0 51#0:ready");
     }
 
@@ -180,9 +180,9 @@ mod tests {
     fn startup_probe_holds_the_others_back_and_is_asked_no_more_once_it_has_passed() {
         let probes = || vec![(ProbeKind::Startup, probe(0, 1)), (ProbeKind::Liveness, probe(0, 1))];
         assert!(!Rules::new(BootTime(0), probes()).is_ready());
-        assert_eq!(play(probes(), "-++--+"), "0#0 10#0:ready 10#1 20#1 30#1:unhealthy");
-        assert_eq!(play(probes(), "--+"), "0#0 10#0:unhealthy");
+        assert_eq!(run_script(probes(), "-++--+"), "0#0 10#0:ready 10#1 20#1 30#1:unhealthy");
+        assert_eq!(run_script(probes(), "--+"), "0#0 10#0:unhealthy");
         let with_readiness = vec![(ProbeKind::Startup, probe(0, 1)), (ProbeKind::Readiness, probe(0, 1))];
-        assert_eq!(play(with_readiness, "++"), "0#0 0#1:ready");
+        assert_eq!(run_script(with_readiness, "++"), "0#0 0#1:ready");
     }
 }

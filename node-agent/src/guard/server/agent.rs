@@ -65,16 +65,16 @@ impl Agents {
 
     pub(super) fn welcome(&mut self, stream: UnixStream) {
         if !peer_is_trusted(&stream) {
-            say!("a connection of another user was refused");
+            guard_log!("a connection of another user was refused");
             return;
         }
         match Connection::new(stream) {
             Ok(connection) => self.newcomer = Some(connection),
-            Err(error) => say!("a connection cannot be used: {error}"),
+            Err(error) => guard_log!("a connection cannot be used: {error}"),
         }
     }
 
-    pub(super) fn hear_newcomer(&mut self) {
+    pub(super) fn on_newcomer_ready(&mut self) {
         let Some(mut newcomer) = self.newcomer.take() else { return };
         match newcomer.fill().and_then(|()| newcomer.next::<Request>()) {
             Ok(None) => self.newcomer = Some(newcomer),
@@ -89,9 +89,9 @@ impl Agents {
             Ok(Some(Request { id, .. })) => {
                 let body = Answer::Refused(format!("expected hello of version {VERSION}"));
                 let _ = newcomer.send(&FromGuard::Answer { id, body });
-                say!("a connection that did not say hello of version {VERSION} was refused");
+                guard_log!("a connection that did not say hello of version {VERSION} was refused");
             }
-            Err(error) => say!("a connection ended before its hello: {error}"),
+            Err(error) => guard_log!("a connection ended before its hello: {error}"),
         }
     }
 
@@ -117,13 +117,13 @@ impl Agents {
 
     fn drop_agent(&mut self, why: &ConnectionError) {
         if !matches!(why, ConnectionError::Closed) {
-            say!("the agent's connection is over: {why}");
+            guard_log!("the agent's connection is over: {why}");
         }
         self.agent = None;
         self.waiters.clear();
     }
 
-    pub(super) fn tell(&mut self, message: &FromGuard) {
+    pub(super) fn send(&mut self, message: &FromGuard) {
         if let Some(agent) = &mut self.agent
             && let Err(error) = agent.send(message)
         {
@@ -131,20 +131,20 @@ impl Agents {
         }
     }
 
-    pub(super) fn tell_event(&mut self, mut event: RuntimeEvent) {
+    pub(super) fn send_event(&mut self, mut event: RuntimeEvent) {
         if !self.knows_unready && matches!(event.kind, RuntimeEventKind::Unready { .. }) {
             // An older agent interprets `Started` as not ready.
             event.kind = RuntimeEventKind::Started { container: String::new(), pid: None };
         }
-        self.tell(&FromGuard::Event(event));
+        self.send(&FromGuard::Event(event));
     }
 
     fn answer(&mut self, id: u64, body: Answer) {
-        self.tell(&FromGuard::Answer { id, body });
+        self.send(&FromGuard::Answer { id, body });
     }
 
     /// Registers a pending request and returns the number by which the supervisor refers to it.
-    fn wait_for(&mut self, id: u64) -> u64 {
+    fn register_waiter(&mut self, id: u64) -> u64 {
         self.waiter_count += 1;
         self.waiters.insert(self.waiter_count, id);
         self.waiter_count
@@ -166,25 +166,25 @@ impl Agents {
 }
 
 impl<E: Engine> Server<E> {
-    pub(super) fn hear_agent(&mut self) {
+    pub(super) fn on_agent_ready(&mut self) {
         let Some(agent) = &mut self.agents.agent else { return };
         if let Err(error) = agent.flush().and_then(|()| agent.fill()) {
             self.agents.drop_agent(&error);
             return;
         }
         while let Some(request) = self.agents.next_request() {
-            self.obey(request);
+            self.handle_request(request);
         }
     }
 
-    fn obey(&mut self, Request { id, body }: Request) {
+    fn handle_request(&mut self, Request { id, body }: Request) {
         match body {
             RequestBody::Hello { .. } => {
                 self.agents.answer(id, Answer::Refused("hello was said already".into()));
             }
             RequestBody::Start(workload) => self.start(id, *workload),
             RequestBody::Stop { replica, token } => {
-                let waiter = self.agents.wait_for(id);
+                let waiter = self.agents.register_waiter(id);
                 let mut result = Ok(());
                 self.feed(|supervisor, now, out| {
                     result = supervisor.handle_stop(now, &replica, token, waiter, out);
@@ -247,7 +247,7 @@ impl<E: Engine> Server<E> {
             page.push(replica);
         }
         for replica in page {
-            self.agents.tell(&FromGuard::Listed { id, replica: Box::new(replica) });
+            self.agents.send(&FromGuard::Listed { id, replica: Box::new(replica) });
         }
         self.agents.answer(id, Answer::ListEnd { more });
     }

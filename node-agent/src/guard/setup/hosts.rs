@@ -15,7 +15,11 @@ pub(crate) const HOSTS_FOLDER: &str = "hosts";
 
 /// Mounts the hosts file. If mounting is not permitted, the returned container spec has the current addresses
 /// instead of names in its `…_SERVICE_HOST` variables.
-pub(super) fn name_peers(container: &Value, given: &BTreeMap<String, String>, node_folder: &Path) -> Value {
+pub(super) fn set_up_peer_names(
+    container: &Value,
+    given: &BTreeMap<String, String>,
+    node_folder: &Path,
+) -> Value {
     let mut container = container.clone();
     let app = given
         .get(ENV_REPLICA)
@@ -23,7 +27,7 @@ pub(super) fn name_peers(container: &Value, given: &BTreeMap<String, String>, no
         .filter(|_| given.contains_key(ENV_PEERS));
     let Some(file) = app.map(|app| node_folder.join(HOSTS_FOLDER).join(app)) else { return container };
     let Ok(hosts) = fs::read_to_string(&file) else { return container };
-    if volumes::cover(Path::new("/etc/hosts"), file).is_ok() {
+    if volumes::mount_over(Path::new("/etc/hosts"), file).is_ok() {
         return container;
     }
     for variable in container.get_mut("env").and_then(Value::as_array_mut).into_iter().flatten() {

@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bincode::{Decode, Encode};
-use codeco_protocol::api::{Check, Probe, ProbeKind, items, needs_kubernetes};
+use codeco_protocol::api::{Probe, ProbeAction, ProbeKind, items, needs_kubernetes};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::Micros;
 use serde_json::Value;
 
 use super::init::Launch;
 use super::limits::{Groups, Limit};
-use super::{left, shim};
+use super::{checkpoint_files, shim};
 pub(crate) use hosts::HOSTS_FOLDER;
 use user::User;
 
@@ -42,12 +42,12 @@ pub(super) struct Setup {
 
 /// Environment and user of a container's program and its probes.
 #[derive(Clone)]
-pub(super) struct Surroundings {
+pub(super) struct ProcessEnvironment {
     environment: BTreeMap<String, String>,
     user: Option<User>,
 }
 
-impl Surroundings {
+impl ProcessEnvironment {
     /// Builds a command that runs in this environment and in its own process group.
     pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
@@ -60,12 +60,12 @@ impl Surroundings {
 }
 
 /// A container that is ready to be started.
-pub(super) struct Prepared {
+pub(super) struct PreparedContainer {
     /// Program and arguments.
     pub(super) command: Vec<String>,
-    pub(super) surroundings: Surroundings,
+    pub(super) surroundings: ProcessEnvironment,
     /// Path of the checkpoint file, as seen from inside the container.
-    pub(super) left: Option<PathBuf>,
+    pub(super) checkpoint: Option<PathBuf>,
     pub(super) probes: Vec<(ProbeKind, Probe)>,
     pub(super) groups: Groups,
 }
@@ -93,7 +93,7 @@ fn file_name(name: &Value) -> Result<&str, String> {
 ///
 /// # Errors
 /// Names the field that cannot be satisfied, and the reason.
-pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String> {
+pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer, String> {
     let pod: Value = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
     let needs = needs_kubernetes(&pod);
     if !needs.is_empty() {
@@ -105,11 +105,11 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String>
     let given: BTreeMap<String, String> = launch.environment.into_iter().collect();
     let namespace = given.get(codeco_protocol::api::ENV_NAMESPACE).map_or("", String::as_str);
     let files = NodeFiles { folder: path(&setup.node_folder), namespace };
-    let container = &hosts::name_peers(container, &given, files.folder);
+    let container = &hosts::set_up_peer_names(container, &given, files.folder);
     let environment = variables::of(container, &given, &files)?;
     let user = user::of(&pod, container)?;
     let mounts = volumes::of(&pod, container, &files, path(&setup.scratch))?;
-    let left = launch.left.as_deref().map(|file| leave_at(path(file), user));
+    let left = launch.checkpoint.as_deref().map(|file| prepare_checkpoint_file(path(file), user));
     volumes::mount(mounts)?;
     if let Some(folder) = &setup.working_dir {
         std::env::set_current_dir(folder).map_err(|error| {
@@ -119,7 +119,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String>
     let expanded = |words: &[String]| variables::expand_all(words, &environment);
     let mut probes = probes_of(container);
     for (_, probe) in &mut probes {
-        if let Check::Exec(words) = &mut probe.check {
+        if let ProbeAction::Exec(words) = &mut probe.check {
             *words = expanded(words)?;
         }
     }
@@ -127,10 +127,16 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<Prepared, String>
     let command = if pod.is_null() { launch.command } else { expanded(&launch.command)? };
     // Not fatal: `plan` and `apply` have warned that this agent cannot create control groups.
     let groups = Groups::make(&Limit::all_of(container)).unwrap_or_else(|error| {
-        shim::logged(format!("resources.limits has no effect: no control group can be made: {error}"));
+        shim::log_error(format!("resources.limits has no effect: no control group can be made: {error}"));
         Groups::default()
     });
-    Ok(Prepared { command, surroundings: Surroundings { environment, user }, left, probes, groups })
+    Ok(PreparedContainer {
+        command,
+        surroundings: ProcessEnvironment { environment, user },
+        checkpoint: left,
+        probes,
+        groups,
+    })
 }
 
 fn path(bytes: &[u8]) -> &Path {
@@ -139,11 +145,11 @@ fn path(bytes: &[u8]) -> &Path {
 
 /// Prepares the checkpoint file and returns its path inside the container. Errors are not fatal: the
 /// container notices them when it writes.
-fn leave_at(file: &Path, user: Option<User>) -> PathBuf {
-    let _ = left::make_room(file);
+fn prepare_checkpoint_file(file: &Path, user: Option<User>) -> PathBuf {
+    let _ = checkpoint_files::prepare(file);
     let Some(user) = user else { return file.to_owned() };
-    volumes::open_to(user, file).unwrap_or_else(|error| {
-        shim::logged(format!("{ENV_CHECKPOINT_FILE} cannot be opened to user {}: {error}", user.uid));
+    volumes::expose_to_user(user, file).unwrap_or_else(|error| {
+        shim::log_error(format!("{ENV_CHECKPOINT_FILE} cannot be opened to user {}: {error}", user.uid));
         file.to_owned()
     })
 }
@@ -154,7 +160,7 @@ fn probes_of(container: &Value) -> Vec<(ProbeKind, Probe)> {
     let read = |kind| match Probe::of(container, kind) {
         Ok(probe) => Some((kind, probe?)),
         Err(wrong) => {
-            shim::logged(format!("this probe is not asked: {wrong}"));
+            shim::log_error(format!("this probe is not asked: {wrong}"));
             None
         }
     };

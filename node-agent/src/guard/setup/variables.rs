@@ -11,7 +11,7 @@ use codeco_protocol::text;
 use serde_json::Value;
 
 use super::{NodeFiles, file_name, items};
-use crate::guard::spawn::{ENV_NODE, GUARDS_OWN};
+use crate::guard::spawn::{ENV_NODE, GUARD_VARIABLES};
 
 /// Maximum length of a variable or argument that the kernel accepts (execve(2), `MAX_ARG_STRLEN`).
 const VALUE_LEN_MAX: usize = 128 * 1024;
@@ -33,7 +33,7 @@ pub(super) fn of(container: &Value, given: &Variables, files: &NodeFiles<'_>) ->
         };
         own.extend(variable["name"].as_str().map(str::to_owned).zip(value?));
     }
-    own.retain(|name, _| !RESERVED_ENV.contains(&name.as_str()) && !GUARDS_OWN.contains(&name.as_str()));
+    own.retain(|name, _| !RESERVED_ENV.contains(&name.as_str()) && !GUARD_VARIABLES.contains(&name.as_str()));
     Ok(given.clone().into_iter().chain(own).collect())
 }
 

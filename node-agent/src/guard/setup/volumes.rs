@@ -49,14 +49,14 @@ fn mount_of(
     let (_, volume) = volume.ok_or_else(|| format!("the pod spec has no volume {name}"))?;
     let (secret, config, claim) = (&volume["secret"], &volume["configMap"], &volume["persistentVolumeClaim"]);
     let mut source = match volume["hostPath"]["path"].as_str() {
-        Some(path) if volume["hostPath"]["type"] == "DirectoryOrCreate" => made(path.into())?,
+        Some(path) if volume["hostPath"]["type"] == "DirectoryOrCreate" => create_folder(path.into())?,
         Some(path) => path.into(),
         None if secret.is_object() => files.folder_of("secrets", &secret["secretName"])?,
         None if config.is_object() => files.folder_of("configmaps", &config["name"])?,
         // Never create a claim's folder: on a new node, an empty folder would be mistaken for the service's
         // state.
         None if claim.is_object() => files.folder_of("claims", &claim["claimName"])?,
-        None => made_for_all(scratch.join(file_name(name)?))?,
+        None => create_shared_folder(scratch.join(file_name(name)?))?,
     };
     if !source.exists() {
         let is_optional = secret["optional"] == true || config["optional"] == true;
@@ -69,7 +69,7 @@ fn mount_of(
         }
         source.push(part);
         if !is_files && !source.exists() {
-            source = made_for_all(source)?;
+            source = create_shared_folder(source)?;
         }
     }
     let target = mount["mountPath"].as_str().map(Path::new).filter(|path| path.is_absolute());
@@ -78,14 +78,14 @@ fn mount_of(
     Ok((read_only || source != target).then_some(Mount { source, target, read_only }))
 }
 
-fn made(folder: PathBuf) -> Result<PathBuf, String> {
+fn create_folder(folder: PathBuf) -> Result<PathBuf, String> {
     fs::create_dir_all(&folder).map_err(|error| format!("{} cannot be made: {error}", folder.display()))?;
     Ok(folder)
 }
 
 /// Creates a folder that all users can write to, because a replica's containers may run as different users.
-fn made_for_all(folder: PathBuf) -> Result<PathBuf, String> {
-    let folder = made(folder)?;
+fn create_shared_folder(folder: PathBuf) -> Result<PathBuf, String> {
+    let folder = create_folder(folder)?;
     fs::set_permissions(&folder, Permissions::from_mode(0o777))
         .map_err(|error| format!("{}: {error}", folder.display()))?;
     Ok(folder)
@@ -96,14 +96,14 @@ pub(super) fn mount(mut mounts: Vec<Mount>) -> Result<(), String> {
     if mounts.is_empty() {
         return Ok(());
     }
-    namespace::own_mounts()
+    namespace::isolate_mounts()
         .map_err(|error| format!("volumeMounts need an agent with CAP_SYS_ADMIN: {error}"))?;
     mounts.sort_by(|a, b| a.target.cmp(&b.target));
     let failed = |mount: &Mount, error| {
         format!("volumeMounts: {} at {}: {error}", mount.source.display(), mount.target.display())
     };
     // Open all sources first, because one mount may hide the source of the next.
-    let sources = mounts.iter().map(|mount| opened(&mount.source).map_err(|error| failed(mount, error)));
+    let sources = mounts.iter().map(|mount| open_path(&mount.source).map_err(|error| failed(mount, error)));
     let sources: Vec<OwnedFd> = sources.collect::<Result<_, _>>()?;
     mounts
         .iter()
@@ -112,11 +112,11 @@ pub(super) fn mount(mut mounts: Vec<Mount>) -> Result<(), String> {
 }
 
 /// Mounts `source` read-only over `target`.
-pub(super) fn cover(target: &Path, source: PathBuf) -> Result<(), String> {
+pub(super) fn mount_over(target: &Path, source: PathBuf) -> Result<(), String> {
     mount(vec![Mount { source, target: target.to_owned(), read_only: true }])
 }
 
-fn opened(source: &Path) -> io::Result<OwnedFd> {
+fn open_path(source: &Path) -> io::Result<OwnedFd> {
     Ok(rustix::fs::open(source, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?)
 }
 
@@ -137,7 +137,7 @@ fn bind(source: &OwnedFd, mount: &Mount) -> io::Result<()> {
 }
 
 /// Creates `file` owned by `user`, and returns the path at which that user can reach it.
-pub(super) fn open_to(user: User, file: &Path) -> io::Result<PathBuf> {
+pub(super) fn expose_to_user(user: User, file: &Path) -> io::Result<PathBuf> {
     std::os::unix::fs::fchown(File::create(file)?, Some(user.uid), Some(user.gid))?;
     mount(vec![Mount { source: file.to_owned(), target: CHECKPOINT.into(), read_only: false }])
         .map_err(io::Error::other)?;

@@ -18,7 +18,7 @@ use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, RestartPolicy, W
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::mpsc;
 
-use super::hearing::State;
+use super::pod_watch::State;
 use super::{Shared, pods};
 use crate::runtime::supervisor::BackOff;
 use crate::runtime::{
@@ -40,9 +40,9 @@ pub struct GuardPlan {
 
 /// The agent's view of the replicas registered with the guard.
 #[derive(Debug, Default)]
-pub(super) struct Guarded {
+pub(super) struct GuardedReplicas {
     /// For each replica, the token that the guard knows, and `true` if the guard allows it to run.
-    known: BTreeMap<ReplicaId, (Token, bool)>,
+    registered: BTreeMap<ReplicaId, (Token, bool)>,
     back_offs: BTreeMap<ReplicaId, (Token, BackOff)>,
 }
 
@@ -84,7 +84,7 @@ pub(super) fn is_fenced(workload: &Workload) -> bool {
 
 /// Converts a workload to the guard's view of its pod: a single container that has the pod's name and is
 /// never restarted.
-fn ward_of(workload: &Workload, pod: &str) -> Workload {
+fn guard_workload(workload: &Workload, pod: &str) -> Workload {
     let mut ward = workload.clone();
     ward.spec.restart = RestartPolicy::Never;
     ward.spec.pod_spec_json = String::new();
@@ -100,31 +100,36 @@ fn ward_of(workload: &Workload, pod: &str) -> Workload {
     ward
 }
 
-impl Guarded {
+impl GuardedReplicas {
     /// Builds the view from the listing of a guard that was already running.
     pub(super) fn of(listed: &[RunningReplica]) -> Self {
         let entry = |run: &RunningReplica| {
             (run.workload.replica.clone(), (run.workload.token, !run.phase.is_ended()))
         };
-        Self { known: listed.iter().map(entry).collect(), ..Self::default() }
+        Self { registered: listed.iter().map(entry).collect(), ..Self::default() }
     }
 }
 
-/// Returns the pod name that [`ward_of`] has stored in the workload.
-pub(super) fn pod_of_ward(ward: &Workload) -> String {
+/// Returns the pod name that [`guard_workload`] has stored in the workload.
+pub(super) fn guarded_pod_name(ward: &Workload) -> String {
     ward.spec.containers.first().map(|container| container.name.clone()).unwrap_or_default()
 }
 
 impl State {
     /// Returns the phase of a fenced replica, given the phase that its pod reports.
-    pub(super) fn fenced_phase(&self, workload: &Workload, pod: &Pod, said: ReplicaPhase) -> ReplicaPhase {
-        let may_run = self.guarded.known.get(&workload.replica) == Some(&(workload.token, true));
-        match said {
-            ReplicaPhase::Stopping => said,
+    pub(super) fn fenced_phase(
+        &self,
+        workload: &Workload,
+        pod: &Pod,
+        reported: ReplicaPhase,
+    ) -> ReplicaPhase {
+        let may_run = self.guarded.registered.get(&workload.replica) == Some(&(workload.token, true));
+        match reported {
+            ReplicaPhase::Stopping => reported,
             // The guard is killing the pod or has killed it, regardless of the kubelet's reports.
             _ if !may_run => ReplicaPhase::LeaseExpired,
-            _ if pods::to_start_again(pod, workload.spec.restart).is_some() => ReplicaPhase::BackingOff,
-            _ => said,
+            _ if pods::container_to_restart(pod, workload.spec.restart).is_some() => ReplicaPhase::BackingOff,
+            _ => reported,
         }
     }
 }
@@ -146,15 +151,15 @@ impl Shared {
             StopError::Unavailable(error) => error.into(),
             error @ StopError::NotProven { .. } => Unavailable::new(error.to_string()).into(),
         })?;
-        guard.runtime.start(ward_of(workload, pod)).await?;
-        self.state().guarded.known.insert(replica.clone(), (token, true));
+        guard.runtime.start(guard_workload(workload, pod)).await?;
+        self.state().guarded.registered.insert(replica.clone(), (token, true));
         Ok(())
     }
 
     /// Makes the guard kill any remaining processes of a run whose pod is gone, and confirm that none is
     /// left.
-    pub(super) async fn prove_end(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
-        let is_known = self.state().guarded.known.contains_key(replica);
+    pub(super) async fn confirm_stopped(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
+        let is_known = self.state().guarded.registered.contains_key(replica);
         let (true, Ok(guard)) = (is_known, &self.guard) else { return Ok(()) };
         match guard.runtime.stop(replica, token).await {
             // `Stale` means that a later run has replaced this one in the guard, which implies that this one
@@ -165,53 +170,54 @@ impl Shared {
     }
 
     /// Confirms the stop of a permanently stopped replica, and forgets its registration.
-    pub(super) async fn dismiss(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
-        self.prove_end(replica, token).await?;
+    pub(super) async fn unregister(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
+        self.confirm_stopped(replica, token).await?;
         let guarded = &mut self.state().guarded;
-        if guarded.known.get(replica).is_some_and(|(known, _)| *known <= token) {
-            guarded.known.remove(replica);
+        if guarded.registered.get(replica).is_some_and(|(known, _)| *known <= token) {
+            guarded.registered.remove(replica);
             guarded.back_offs.remove(replica);
         }
         Ok(())
     }
 
     /// Forwards the guard's reports of killed pods as lease expiries.
-    pub(super) async fn hear_guard(self: Arc<Self>, mut events: mpsc::Receiver<RuntimeEvent>) {
+    pub(super) async fn forward_guard_events(self: Arc<Self>, mut events: mpsc::Receiver<RuntimeEvent>) {
         while let Some(RuntimeEvent { replica, token, kind }) = events.recv().await {
             // A guard that has lost its state kills unknown pods, which is equivalent to lease expiry.
             if !matches!(kind, RuntimeEventKind::LeaseExpired | RuntimeEventKind::Lost { .. }) {
                 continue;
             }
             let mut state = self.state();
-            match state.guarded.known.get_mut(&replica) {
+            match state.guarded.registered.get_mut(&replica) {
                 Some((known, may_run)) if *known == token => *may_run = false,
                 _ => continue,
             }
-            if let Some(run) = state.runs.get_mut(&replica).filter(|run| run.known.workload.token == token) {
-                run.known.phase = ReplicaPhase::LeaseExpired;
+            if let Some(run) = state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token)
+            {
+                run.replica.phase = ReplicaPhase::LeaseExpired;
             }
             drop(state);
-            self.tell(&replica, token, RuntimeEventKind::LeaseExpired);
+            self.emit(&replica, token, RuntimeEventKind::LeaseExpired);
         }
     }
 
     /// Schedules the restart of an exited container: after a back-off, deletes its pod so that a new one is
     /// created.
-    pub(super) fn start_again_later(self: &Arc<Self>, workload: &Workload, pod: &Pod) {
-        let Some((container, exit)) = pods::to_start_again(pod, workload.spec.restart) else { return };
+    pub(super) fn schedule_restart(self: &Arc<Self>, workload: &Workload, pod: &Pod) {
+        let Some((container, exit)) = pods::container_to_restart(pod, workload.spec.restart) else { return };
         let (replica, token) = (workload.replica.clone(), workload.token);
         let delay = {
             let mut state = self.state();
             let Some(run) = state.runs.get(&replica) else { return };
-            let ran = boot_now().since(run.known.started_at);
+            let ran = boot_now().since(run.replica.started_at);
             let entry = state.guarded.back_offs.entry(replica.clone()).or_insert((token, BackOff::default()));
             if entry.0 != token {
                 *entry = (token, BackOff::default());
             }
             entry.1.next(ran)
         };
-        self.tell(&replica, token, RuntimeEventKind::Exited { container: container.clone(), exit });
-        self.tell(&replica, token, RuntimeEventKind::Restarting { container, delay });
+        self.emit(&replica, token, RuntimeEventKind::Exited { container: container.clone(), exit });
+        self.emit(&replica, token, RuntimeEventKind::Restarting { container, delay });
         let (shared, workload, uid) = (Arc::clone(self), workload.clone(), pod.metadata.uid.clone());
         tokio::spawn(async move {
             tokio::time::sleep(delay.to_duration()).await;

@@ -17,11 +17,11 @@
 //! | `fenced` | replicas that must run at most once, and their guard |
 
 mod fenced;
-mod hearing;
 mod names;
 mod node;
+mod pod_watch;
 mod pods;
-mod trouble;
+mod unready;
 
 pub(crate) use pods::{name_of as pod_name, run_of};
 
@@ -45,15 +45,15 @@ use super::{
     EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, LogsError, RunningReplica, Runtime, RuntimeEvent, StartError,
     StopError, Unavailable,
 };
-use hearing::{Run, State};
+use pod_watch::{PodRun, State};
 
-pub use names::Names;
+pub use names::DesiredServices;
 
 pub use fenced::GuardPlan;
-use fenced::{Guard, Guarded, is_fenced};
+use fenced::{Guard, GuardedReplicas, is_fenced};
 
 /// Timeout of one request to the API server.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent write requests. Each uses a connection.
 const CHANGES_MAX: usize = 16;
 /// Time beyond its grace period that a pod may take to disappear.
@@ -70,7 +70,7 @@ pub struct KubernetesError {
 
 /// The node's capacity, its usage by foreign pods, and its taints.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Room {
+pub struct NodeCapacity {
     /// Allocatable resources, as reported by the kubelet.
     pub capacity: Resources,
     /// Resources requested by foreign pods.
@@ -83,7 +83,7 @@ pub struct Room {
 #[derive(Debug)]
 pub struct KubernetesRuntime {
     shared: Arc<Shared>,
-    room: watch::Receiver<Room>,
+    capacity: watch::Receiver<NodeCapacity>,
     labels: Vec<(String, String)>,
     /// Dropped with the runtime, which stops the watch.
     _alive: oneshot::Sender<()>,
@@ -97,8 +97,8 @@ struct Shared {
     /// The node's guard, or the reason why there is none.
     guard: Result<Guard, String>,
     /// A counter that is incremented on each watch event.
-    told: watch::Sender<u64>,
-    room: watch::Sender<Room>,
+    watch_events: watch::Sender<u64>,
+    capacity: watch::Sender<NodeCapacity>,
     changes: Semaphore,
 }
 
@@ -124,47 +124,48 @@ impl KubernetesRuntime {
             |detail: String| KubernetesError { node: node.to_owned(), from: from.to_owned(), detail };
         let client = codeco_actors::kubernetes::client(from).await.map_err(failed)?;
         let found =
-            answer(Api::<Node>::all(client.clone()).get(node)).await.map_err(|e| failed(e.to_string()))?;
+            request(Api::<Node>::all(client.clone()).get(node)).await.map_err(|e| failed(e.to_string()))?;
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
         let (alive, dropped) = oneshot::channel();
         let (guard, guard_events, guarded) = match Guard::connect(plan).await {
             Ok((guard, events, guarded)) => (Ok(guard), Some(events), guarded),
             Err(reason) => (Err(reason), None, Vec::new()),
         };
-        let (room, room_told) = watch::channel(Room::default());
+        let (room, capacity_updates) = watch::channel(NodeCapacity::default());
         let shared = Arc::new(Shared {
             client: client.clone(),
             node: node.to_owned(),
             events,
             state: Mutex::default(),
             guard,
-            told: watch::Sender::default(),
-            room,
+            watch_events: watch::Sender::default(),
+            capacity: room,
             changes: Semaphore::new(CHANGES_MAX),
         });
-        shared.state().guarded = Guarded::of(&guarded);
+        shared.state().guarded = GuardedReplicas::of(&guarded);
         let here = ListParams::default().fields(&format!("spec.nodeName={node}"));
-        let running = answer(Api::<Pod>::all(client).list(&here)).await.map_err(|e| failed(e.to_string()))?;
-        running.items.iter().for_each(|pod| shared.hear_of(pod));
-        shared.find_left_behind(guarded);
-        shared.hear_of_node(Some(&found));
-        tokio::spawn(hearing::follow(Arc::clone(&shared), dropped));
+        let running =
+            request(Api::<Pod>::all(client).list(&here)).await.map_err(|e| failed(e.to_string()))?;
+        running.items.iter().for_each(|pod| shared.on_pod_applied(pod));
+        shared.recover_orphaned_runs(guarded);
+        shared.on_node_changed(Some(&found));
+        tokio::spawn(pod_watch::follow(Arc::clone(&shared), dropped));
         if let Some(events) = guard_events {
-            tokio::spawn(Arc::clone(&shared).hear_guard(events));
+            tokio::spawn(Arc::clone(&shared).forward_guard_events(events));
         }
         let labels = found.labels().clone().into_iter().collect();
-        Ok((Self { shared, room: room_told, labels, _alive: alive }, event_queue))
+        Ok((Self { shared, capacity: capacity_updates, labels, _alive: alive }, event_queue))
     }
 
     /// Returns a receiver for the node's capacity.
     #[must_use]
-    pub fn room(&self) -> watch::Receiver<Room> {
-        self.room.clone()
+    pub fn watch_capacity(&self) -> watch::Receiver<NodeCapacity> {
+        self.capacity.clone()
     }
 
     /// Maintains a Kubernetes Service for each wanted name while this agent is the lead.
-    pub fn keep_names(&self, wanted: watch::Receiver<Option<Names>>) {
-        tokio::spawn(names::keep(self.shared.client.clone(), wanted));
+    pub fn maintain_services(&self, wanted: watch::Receiver<Option<DesiredServices>>) {
+        tokio::spawn(names::maintain(self.shared.client.clone(), wanted));
     }
 
     /// Returns the client for the API server.
@@ -175,7 +176,7 @@ impl KubernetesRuntime {
 
     /// Returns the reason why the runtime refuses fenced replicas, or `None` if it accepts them.
     #[must_use]
-    pub fn unfenced(&self) -> Option<&str> {
+    pub fn unfenced_reason(&self) -> Option<&str> {
         self.shared.guard.as_ref().err().map(String::as_str)
     }
 
@@ -187,28 +188,30 @@ impl KubernetesRuntime {
 }
 
 /// Awaits a request to the API server with a timeout, and classifies its error.
-async fn answer<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, AnswerError> {
-    match tokio::time::timeout(ANSWER_MAX, asked).await {
+async fn request<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, RequestError> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
         Ok(Ok(answer)) => Ok(answer),
         // Only client errors are definite refusals. After a server error, such as an etcd timeout, the
         // outcome is unknown.
         Ok(Err(kube::Error::Api(status))) if status.code < 500 && !matches!(status.code, 408 | 429) => {
-            Err(AnswerError::Refused(status.code, status.message.clone()))
+            Err(RequestError::Refused(status.code, status.message.clone()))
         }
-        Ok(Err(error)) => Err(AnswerError::None(error.to_string())),
-        Err(_) => Err(AnswerError::None(format!("no answer within {} s", ANSWER_MAX.as_secs()))),
+        Ok(Err(error)) => Err(RequestError::Inconclusive(error.to_string())),
+        Err(_) => {
+            Err(RequestError::Inconclusive(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())))
+        }
     }
 }
 
 #[derive(Debug, thiserror::Error)]
-enum AnswerError {
+enum RequestError {
     #[error("{1}")]
     Refused(u16, String),
     #[error("the API server cannot be asked: {0}")]
-    None(String),
+    Inconclusive(String),
 }
 
-impl AnswerError {
+impl RequestError {
     fn is_missing(&self) -> bool {
         matches!(self, Self::Refused(404, _))
     }
@@ -221,9 +224,12 @@ impl AnswerError {
 
 impl Shared {
     /// Sends a write request, subject to the concurrency limit.
-    async fn change<T>(&self, asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, AnswerError> {
+    async fn change<T>(
+        &self,
+        asked: impl Future<Output = Result<T, kube::Error>>,
+    ) -> Result<T, RequestError> {
         let _turn = self.changes.acquire().await;
-        answer(asked).await
+        request(asked).await
     }
 
     fn pods(&self, workload: &Workload) -> Api<Pod> {
@@ -231,39 +237,39 @@ impl Shared {
     }
 
     /// Applies the pod of a run, creating its namespace if needed. Idempotent. Returns the pod's uid.
-    async fn make(&self, workload: &Workload) -> Result<Option<String>, AnswerError> {
-        let pod = pods::pod_of(workload, &self.node).map_err(|reason| AnswerError::Refused(422, reason))?;
+    async fn apply_pod(&self, workload: &Workload) -> Result<Option<String>, RequestError> {
+        let pod = pods::pod_of(workload, &self.node).map_err(|reason| RequestError::Refused(422, reason))?;
         let parameters = PatchParams::apply(pods::MANAGER).force();
         let (api, name) = (self.pods(workload), pods::name_of(workload));
         let mut made = self.change(api.patch(&name, &parameters, &Patch::Apply(&pod))).await;
-        if made.as_ref().is_err_and(AnswerError::is_missing) {
+        if made.as_ref().is_err_and(RequestError::is_missing) {
             self.make_namespace(workload.spec.namespace.as_str()).await?;
             made = self.change(api.patch(&name, &parameters, &Patch::Apply(&pod))).await;
         }
         match made {
             Ok(pod) => Ok(pod.uid()),
             // A new namespace does not have its service account yet, so retry later.
-            Err(AnswerError::Refused(403, said)) if said.contains("service account") => {
-                Err(AnswerError::None(said))
+            Err(RequestError::Refused(403, message)) if message.contains("service account") => {
+                Err(RequestError::Inconclusive(message))
             }
             Err(error) => Err(error),
         }
     }
 
     /// Creates a namespace. It is never deleted, because others may have put objects into it.
-    async fn make_namespace(&self, name: &str) -> Result<(), AnswerError> {
+    async fn make_namespace(&self, name: &str) -> Result<(), RequestError> {
         let mut namespace = Namespace::default();
         namespace.metadata.name = Some(name.to_owned());
         namespace.labels_mut().insert(pods::MANAGED_BY.to_owned(), pods::MANAGER.to_owned());
-        match answer(Api::all(self.client.clone()).create(&PostParams::default(), &namespace)).await {
+        match request(Api::all(self.client.clone()).create(&PostParams::default(), &namespace)).await {
             // A conflict means that another agent has created it.
-            Ok(_) | Err(AnswerError::Refused(409, _)) => Ok(()),
+            Ok(_) | Err(RequestError::Refused(409, _)) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
     /// Deletes a pod, unless its name now belongs to another pod.
-    async fn delete(&self, namespace: &str, pod: &str, uid: Option<String>) -> Result<(), AnswerError> {
+    async fn delete(&self, namespace: &str, pod: &str, uid: Option<String>) -> Result<(), RequestError> {
         let preconditions = uid.map(|uid| Preconditions { uid: Some(uid), resource_version: None });
         let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
@@ -275,11 +281,11 @@ impl Shared {
 impl Runtime for KubernetesRuntime {
     /// The kubelet polls containers once a second (`genericPlegRelistPeriod` in pkg/kubelet/kubelet.go), and
     /// reports changes later still.
-    fn moment(&self) -> codeco_protocol::units::Micros {
+    fn default_min_ready(&self) -> codeco_protocol::units::Micros {
         codeco_protocol::units::Micros::from_secs(3)
     }
 
-    fn entry_to(&self, replica: &RunningReplica) -> Result<Vec<std::ffi::OsString>, String> {
+    fn exec_prefix(&self, replica: &RunningReplica) -> Result<Vec<std::ffi::OsString>, String> {
         let (namespace, pod) = (&replica.workload.spec.namespace, pods::name_of(&replica.workload));
         Err(format!("it is a pod: use `kubectl exec -n {namespace} {pod} -- COMMAND` on its cluster"))
     }
@@ -289,12 +295,12 @@ impl Runtime for KubernetesRuntime {
         {
             let mut state = self.shared.state();
             state.late.retain(|late| *late != (replica.clone(), token));
-            state.left.remove(&replica);
-            let fresh = || Run::new(workload.clone(), pods::name_of(&workload));
+            state.checkpoints.remove(&replica);
+            let fresh = || PodRun::new(workload.clone(), pods::name_of(&workload));
             let run = state.runs.entry(replica.clone()).or_insert_with(fresh);
-            let known = run.known.workload.token;
+            let known = run.replica.workload.token;
             match known.cmp(&token) {
-                std::cmp::Ordering::Equal if run.made => return Ok(()),
+                std::cmp::Ordering::Equal if run.pod_confirmed => return Ok(()),
                 std::cmp::Ordering::Equal => {}
                 std::cmp::Ordering::Greater => {
                     return Err(StartError::Stale { replica, known: Box::new(known) });
@@ -307,61 +313,64 @@ impl Runtime for KubernetesRuntime {
         if is_fenced(&workload)
             && let Err(error) = self.shared.admit(&workload, &pods::name_of(&workload)).await
         {
-            self.shared.state().runs.retain(|known, run| *known != replica || run.made);
+            self.shared.state().runs.retain(|known, run| *known != replica || run.pod_confirmed);
             return Err(error);
         }
         let made = match self.shared.taint_against(&workload) {
-            Some(taint) => Err(AnswerError::Refused(403, format!("its node has the taint {taint}"))),
-            None => self.shared.make(&workload).await,
+            Some(taint) => Err(RequestError::Refused(403, format!("its node has the taint {taint}"))),
+            None => self.shared.apply_pod(&workload).await,
         };
         let mut state = self.shared.state();
         match made {
             Ok(uid) => {
                 if let Some(run) =
-                    state.runs.get_mut(&replica).filter(|run| run.known.workload.token == token)
+                    state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token)
                 {
-                    (run.made, run.uid) = (true, run.uid.take().or(uid));
+                    (run.pod_confirmed, run.uid) = (true, run.uid.take().or(uid));
                 }
                 Ok(())
             }
-            Err(AnswerError::Refused(_, reason)) => {
-                if state.runs.get(&replica).is_some_and(|run| run.known.workload.token == token && !run.made)
+            Err(RequestError::Refused(_, reason)) => {
+                if state
+                    .runs
+                    .get(&replica)
+                    .is_some_and(|run| run.replica.workload.token == token && !run.pod_confirmed)
                 {
                     state.runs.remove(&replica);
                 }
                 Err(StartError::Rejected { replica, reason })
             }
-            Err(error @ AnswerError::None(_)) => Err(Unavailable::new(error.to_string()).into()),
+            Err(error @ RequestError::Inconclusive(_)) => Err(Unavailable::new(error.to_string()).into()),
         }
     }
 
     async fn stop(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
-        let mut told = self.shared.told.subscribe();
+        let mut watch_events = self.shared.watch_events.subscribe();
         let known = {
             let mut state = self.shared.state();
             match state.runs.get_mut(replica) {
-                Some(run) if run.known.workload.token > token => {
-                    let running = Box::new(run.known.workload.token);
+                Some(run) if run.replica.workload.token > token => {
+                    let running = Box::new(run.replica.workload.token);
                     return Err(StopError::Stale { replica: replica.clone(), running });
                 }
                 Some(run) => {
                     run.stopping = true;
-                    Some((run.known.workload.clone(), run.pod.clone(), run.uid.clone(), run.made))
+                    Some((run.replica.workload.clone(), run.pod.clone(), run.uid.clone(), run.pod_confirmed))
                 }
                 None => None,
             }
         };
         let Some((workload, pod, uid, made)) = known else {
-            return self.shared.dismiss(replica, token).await;
+            return self.shared.unregister(replica, token).await;
         };
         match self.shared.delete(workload.spec.namespace.as_str(), &pod, uid).await {
             Ok(()) => {}
             // The pod is already gone, so the watch may send no further event.
             Err(error) if error.is_missing() => {
-                self.shared.dismiss(replica, token).await?;
+                self.shared.unregister(replica, token).await?;
                 self.shared.state().runs.remove(replica);
                 if !made {
-                    self.shared.may_come_late(replica, workload.token);
+                    self.shared.expect_late_pod(replica, workload.token);
                 }
                 return Ok(());
             }
@@ -370,11 +379,11 @@ impl Runtime for KubernetesRuntime {
         let patience = workload.spec.stop_grace.to_duration() + GONE_AFTER;
         let gone = async {
             loop {
-                let runs = |run: &Run| run.known.workload.token <= token;
+                let runs = |run: &PodRun| run.replica.workload.token <= token;
                 if !self.shared.state().runs.get(replica).is_some_and(runs) {
                     return;
                 }
-                if told.changed().await.is_err() {
+                if watch_events.changed().await.is_err() {
                     return std::future::pending().await;
                 }
             }
@@ -382,18 +391,19 @@ impl Runtime for KubernetesRuntime {
         tokio::time::timeout(patience, gone)
             .await
             .map_err(|_| StopError::NotProven { replica: replica.clone(), waited: patience.into() })?;
-        self.shared.dismiss(replica, token).await
+        self.shared.unregister(replica, token).await
     }
 
-    async fn left(&self, replica: &ReplicaId, token: Token) -> Result<Option<Reference>, String> {
-        let said = self.shared.state().left.get(replica).filter(|(known, _)| *known == token).cloned();
-        let Some((_, (container, message))) = said else { return Ok(None) };
+    async fn checkpoint(&self, replica: &ReplicaId, token: Token) -> Result<Option<Reference>, String> {
+        let saved =
+            self.shared.state().checkpoints.get(replica).filter(|(known, _)| *known == token).cloned();
+        let Some((_, (container, message))) = saved else { return Ok(None) };
         let read = Reference::read(message.as_bytes()).map(Some);
         read.map_err(|error| format!("termination message of container {container}: {error}"))
     }
 
     async fn list(&self) -> Result<Vec<RunningReplica>, Unavailable> {
-        Ok(self.shared.state().runs.values().map(|run| run.known.clone()).collect())
+        Ok(self.shared.state().runs.values().map(|run| run.replica.clone()).collect())
     }
 
     async fn logs(
@@ -404,7 +414,7 @@ impl Runtime for KubernetesRuntime {
     ) -> Result<Vec<u8>, LogsError> {
         let missing = || LogsError::NotFound { replica: replica.clone(), container: container.to_owned() };
         let run =
-            self.shared.state().runs.get(replica).map(|run| (run.known.workload.clone(), run.pod.clone()));
+            self.shared.state().runs.get(replica).map(|run| (run.replica.workload.clone(), run.pod.clone()));
         let (workload, pod) = run.ok_or_else(missing)?;
         let limit = tail_bytes.min(LOG_TAIL_BYTES_MAX);
         let parameters = LogParams {
@@ -414,7 +424,7 @@ impl Runtime for KubernetesRuntime {
             limit_bytes: Some(i64::try_from(8 * LOG_TAIL_BYTES_MAX).unwrap_or(i64::MAX)),
             ..LogParams::default()
         };
-        let text = match answer(self.shared.pods(&workload).logs(&pod, &parameters)).await {
+        let text = match request(self.shared.pods(&workload).logs(&pod, &parameters)).await {
             Ok(text) => text,
             Err(error) if error.is_missing() => return Err(missing()),
             Err(error) => {

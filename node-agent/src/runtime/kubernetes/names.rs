@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::pods::{APP, MANAGED_BY, MANAGER, SERVICE};
-use super::{AnswerError, answer};
+use super::{RequestError, request};
 
 /// Resync interval, in case a Service was changed or deleted externally.
-const LOOK_AGAIN: Duration = Duration::from_secs(300);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 /// Retry delay after a failure.
 const RETRY: Duration = Duration::from_secs(2);
 /// Annotation with the spec that a Service was created from. The live spec cannot be compared, because the
@@ -26,7 +26,7 @@ const MADE_FROM: &str = "codeco.he-codeco.eu/made-from";
 const PORTS_MAX: usize = 64;
 
 /// The services with copies in this cluster, each with its generation and pod spec.
-pub type Names = BTreeMap<(Namespace, AppName, ServiceName), (u64, String)>;
+pub type DesiredServices = BTreeMap<(Namespace, AppName, ServiceName), (u64, String)>;
 
 /// One reconciliation step.
 #[derive(Debug, PartialEq)]
@@ -47,14 +47,14 @@ enum Step {
 
 /// Reconciles the Services with `wanted` until its sender is dropped. `None` means that this agent is not the
 /// lead.
-pub(super) async fn keep(client: Client, mut wanted: watch::Receiver<Option<Names>>) {
-    let mut told = BTreeSet::new();
+pub(super) async fn maintain(client: Client, mut wanted: watch::Receiver<Option<DesiredServices>>) {
+    let mut warned = BTreeSet::new();
     loop {
         let names = wanted.borrow_and_update().clone();
         let wait = match names {
             None => Duration::MAX,
-            Some(names) => match settle(&client, &names, &mut told).await {
-                Ok(()) => LOOK_AGAIN,
+            Some(names) => match reconcile(&client, &names, &mut warned).await {
+                Ok(()) => RESYNC_INTERVAL,
                 Err(error) => {
                     tracing::debug!(%error, "names of services are not all as they should be; trying again");
                     RETRY
@@ -67,17 +67,21 @@ pub(super) async fn keep(client: Client, mut wanted: watch::Receiver<Option<Name
     }
 }
 
-async fn settle(client: &Client, names: &Names, told: &mut BTreeSet<String>) -> Result<(), AnswerError> {
+async fn reconcile(
+    client: &Client,
+    names: &DesiredServices,
+    warned: &mut BTreeSet<String>,
+) -> Result<(), RequestError> {
     let ours = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
-    let there = answer(Api::<Service>::all(client.clone()).list(&ours)).await?.items;
+    let there = request(Api::<Service>::all(client.clone()).list(&ours)).await?.items;
     let mut failed = None;
     for step in steps(&there, names) {
         let done = match step {
-            Step::Make(service) => make(client, &service, told).await,
+            Step::Make(service) => make(client, &service, warned).await,
             Step::Change(service) => change(client, &service).await,
             Step::Remove { namespace, name, uid } => remove(client, &namespace, &name, uid).await,
             Step::Taken { name, by } => {
-                if told.insert(name.clone()) {
+                if warned.insert(name.clone()) {
                     tracing::warn!(name, "no service of this name is made: it is application {by}'s");
                 }
                 Ok(())
@@ -93,16 +97,16 @@ fn api(client: &Client, service: &Value) -> Api<Service> {
     Api::namespaced(client.clone(), namespace)
 }
 
-async fn make(client: &Client, service: &Value, told: &mut BTreeSet<String>) -> Result<(), AnswerError> {
+async fn make(client: &Client, service: &Value, warned: &mut BTreeSet<String>) -> Result<(), RequestError> {
     let object: Service =
-        serde_json::from_value(service.clone()).map_err(|e| AnswerError::None(e.to_string()))?;
-    match answer(api(client, service).create(&PostParams::default(), &object)).await {
+        serde_json::from_value(service.clone()).map_err(|e| RequestError::Inconclusive(e.to_string()))?;
+    match request(api(client, service).create(&PostParams::default(), &object)).await {
         Ok(_) => Ok(()),
         // The namespace is created with its first pod, so retry later.
         Err(error) if error.is_missing() => Err(error),
         Err(error) if error.is_refusal() => {
             let name = object.name_any();
-            if told.insert(name.clone()) {
+            if warned.insert(name.clone()) {
                 tracing::warn!(name, %error, "no service of this name was made");
             }
             Ok(())
@@ -111,13 +115,13 @@ async fn make(client: &Client, service: &Value, told: &mut BTreeSet<String>) -> 
     }
 }
 
-async fn change(client: &Client, service: &Value) -> Result<(), AnswerError> {
+async fn change(client: &Client, service: &Value) -> Result<(), RequestError> {
     let name = service["metadata"]["name"].as_str().unwrap_or_default();
     let namespace = service["metadata"]["namespace"].as_str().unwrap_or_default();
     let parameters = PatchParams::apply(MANAGER).force();
-    match answer(api(client, service).patch(name, &parameters, &Patch::Apply(service))).await {
+    match request(api(client, service).patch(name, &parameters, &Patch::Apply(service))).await {
         // Changing to or from a headless Service requires recreating it.
-        Err(AnswerError::Refused(422, _)) => {
+        Err(RequestError::Refused(422, _)) => {
             remove(client, namespace, name, None).await?;
             make(client, service, &mut BTreeSet::new()).await
         }
@@ -130,17 +134,17 @@ async fn remove(
     namespace: &str,
     name: &str,
     uid: Option<String>,
-) -> Result<(), AnswerError> {
+) -> Result<(), RequestError> {
     let preconditions = Some(Preconditions { uid, resource_version: None });
     let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
     let services: Api<Service> = Api::namespaced(client.clone(), namespace);
-    match answer(services.delete(name, &parameters)).await {
+    match request(services.delete(name, &parameters)).await {
         Err(error) if !error.is_missing() => Err(error),
         _ => Ok(()),
     }
 }
 
-fn steps(there: &[Service], names: &Names) -> Vec<Step> {
+fn steps(there: &[Service], names: &DesiredServices) -> Vec<Step> {
     let mut steps = Vec::new();
     let label = |service: &Service, key: &str| service.labels().get(key).cloned().unwrap_or_default();
     let is_wanted = |service: &Service| {
@@ -227,7 +231,7 @@ fn ports_of(pod_spec: &str) -> Vec<Value> {
 mod tests {
     use super::*;
 
-    fn names(apps: &[(&str, &str, &str)]) -> Names {
+    fn names(apps: &[(&str, &str, &str)]) -> DesiredServices {
         let key = |app: &str, service: &str| {
             (
                 Namespace::new("default").unwrap(),

@@ -38,7 +38,7 @@ pub(super) fn taints_of(node: &Node) -> Vec<Taint> {
 }
 
 /// Returns the taints of a deleted node.
-pub(super) fn gone() -> Vec<Taint> {
+pub(super) fn deleted_node_taints() -> Vec<Taint> {
     vec![taint(DELETED, "", TaintEffect::NoExecute)]
 }
 

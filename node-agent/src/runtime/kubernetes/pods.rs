@@ -34,9 +34,9 @@ pub(super) const SERVICE: &str = "app.kubernetes.io/component";
 const WORKLOAD: &str = "codeco.he-codeco.eu/workload";
 /// Deployment fields that published applications have in their pod specs. The API server would reject them in
 /// a pod.
-const NOT_OF_PODS: [&str; 3] = ["replicas", "selector", "template"];
+const DEPLOYMENT_FIELDS: [&str; 3] = ["replicas", "selector", "template"];
 /// Taints that every managed pod tolerates.
-const OUTLIVED: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+const TOLERATED_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 /// Default path of a container's termination message.
 const TERMINATION_MESSAGE: &str = "/dev/termination-log";
 /// Maximum length of a pod name that is not truncated in its host name.
@@ -121,11 +121,11 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
     // kubelet does not know.
     if let Some(pod) = pod.as_object_mut() {
         pod.remove("nodeSelector");
-        NOT_OF_PODS.iter().for_each(|field| drop(pod.remove(*field)));
+        DEPLOYMENT_FIELDS.iter().for_each(|field| drop(pod.remove(*field)));
     }
     // Pods on a disconnected node keep running, so Kubernetes must not evict them. Only CODECO may stop them.
     let mut tolerations = pod["tolerations"].as_array().cloned().unwrap_or_default();
-    for taint in OUTLIVED {
+    for taint in TOLERATED_TAINTS {
         tolerations.push(json!({ "key": taint, "operator": "Exists", "effect": "NoExecute" }));
     }
     pod["tolerations"] = tolerations.into();
@@ -176,8 +176,9 @@ pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
         _ if pod.metadata.deletion_timestamp.is_some() => ReplicaPhase::Stopping,
         Some("Succeeded") => ReplicaPhase::Finished,
         Some("Failed") => {
-            let said = status.message.as_deref().or(status.reason.as_deref()).unwrap_or("a container failed");
-            ReplicaPhase::Failed { message: format!("{said}; `kubectl describe pod` tells more") }
+            let reason =
+                status.message.as_deref().or(status.reason.as_deref()).unwrap_or("a container failed");
+            ReplicaPhase::Failed { message: format!("{reason}; `kubectl describe pod` tells more") }
         }
         _ if is_ready => ReplicaPhase::Running,
         _ if backs_off => ReplicaPhase::BackingOff,
@@ -189,17 +190,17 @@ pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
 /// Returns the container name and termination message that hold the pod's checkpoint. If there are several,
 /// the first container by name is used. Failed containers are ignored, because the kubelet may have put the
 /// end of their log there.
-pub(super) fn left_in(pod: &Pod) -> Option<(String, String)> {
+pub(super) fn checkpoint_message(pod: &Pod) -> Option<(String, String)> {
     let all = pod.status.as_ref()?.container_statuses.iter().flatten();
     let ended = all.filter_map(|container| Some((container, container.state.as_ref()?.terminated.as_ref()?)));
     let well = ended.filter(|(_, end)| end.exit_code == 0);
-    let said = well.filter_map(|(container, end)| Some((container.name.clone(), end.message.clone()?)));
-    said.filter(|(_, message)| !message.trim().is_empty()).min()
+    let messages = well.filter_map(|(container, end)| Some((container.name.clone(), end.message.clone()?)));
+    messages.filter(|(_, message)| !message.trim().is_empty()).min()
 }
 
 /// Returns an exited container that the user's restart policy would restart. For pods that the kubelet never
 /// restarts.
-pub(super) fn to_start_again(pod: &Pod, policy: RestartPolicy) -> Option<(String, Exit)> {
+pub(super) fn container_to_restart(pod: &Pod, policy: RestartPolicy) -> Option<(String, Exit)> {
     let status = pod.status.as_ref()?;
     // A pod-level reason, such as eviction, means that the pod is not wanted on this node.
     if status.reason.is_some() {
@@ -238,7 +239,7 @@ pub(super) fn resources<'a>(amounts: impl IntoIterator<Item = (&'a String, &'a Q
 
 /// Returns a run's tolerations: the user's, plus those of every managed pod.
 pub(super) fn tolerations(workload: &Workload) -> Vec<Toleration> {
-    let own = OUTLIVED.map(|key| Toleration {
+    let own = TOLERATED_TAINTS.map(|key| Toleration {
         key: Some(key.to_owned()),
         value: None,
         effect: Some(TaintEffect::NoExecute),
@@ -263,7 +264,7 @@ pub(super) fn rejection_of(pod: &Pod) -> Option<String> {
 }
 
 /// Returns a pod's effective resource requests, or zero once all its containers have exited.
-pub(super) fn taken_by(pod: &Pod) -> Resources {
+pub(super) fn requests_of(pod: &Pod) -> Resources {
     let Some(spec) = pod.spec.as_ref().filter(|_| !has_ended(pod)) else { return Resources::default() };
     let requests = |container: &Container| {
         let requests = container.resources.as_ref().and_then(|all| all.requests.as_ref());
@@ -276,8 +277,8 @@ pub(super) fn taken_by(pod: &Pod) -> Resources {
 }
 
 /// Returns the requests of a foreign pod, including one of the node's pod slots.
-pub(super) fn use_of(pod: &Pod) -> Resources {
-    let mut taken = taken_by(pod);
+pub(super) fn foreign_usage_of(pod: &Pod) -> Resources {
+    let mut taken = requests_of(pod);
     if !has_ended(pod) {
         taken.extended.insert(PODS.to_owned(), 1);
     }
@@ -322,7 +323,7 @@ mod tests {
         assert_eq!(spec.containers[0].ports.as_ref().unwrap()[0].name.as_deref(), Some("http"));
         let env = spec.containers[0].env.as_ref().unwrap();
         assert!(env.iter().any(|v| v.name == ENV_FENCING_TOKEN && v.value.as_deref() == Some("1.1.1.1")));
-        assert_eq!(taken_by(&pod), Resources::new(MilliCpu(250), Bytes(128 << 20)));
+        assert_eq!(requests_of(&pod), Resources::new(MilliCpu(250), Bytes(128 << 20)));
         pod.metadata.labels.as_mut().unwrap().insert(MANAGED_BY.into(), "Helm".into());
         assert_eq!(workload_of(&pod), None, "it is somebody else's");
     }
@@ -351,7 +352,7 @@ mod tests {
             let status = json!({ "phase": "Running", "reason": reason, "containerStatuses": [main] });
             pod.status = serde_json::from_value(status).unwrap();
             let policies = [RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
-            policies.map(|policy| to_start_again(&pod, policy).is_some())
+            policies.map(|policy| container_to_restart(&pod, policy).is_some())
         };
         assert_eq!(ended(0, None), [true, false, false]);
         assert_eq!(ended(1, None), [true, true, false]);
@@ -376,7 +377,7 @@ mod tests {
         assert_eq!(variable(&first, ENV_CHECKPOINT_FILE).as_deref(), Some("/dev/termination-log"));
         assert_eq!(variable(&first, ENV_CHECKPOINT), None);
         let reference = Reference::read(b"s3://b/$(HOME)?v=7").unwrap();
-        workload.spec.hand_over(&Checkpoint { reference, fresh: true });
+        workload.spec.set_checkpoint(&Checkpoint { reference, fresh: true });
         let mut pod = made(&workload);
         assert_eq!(
             variable(&pod, ENV_CHECKPOINT).as_deref(),
@@ -392,7 +393,7 @@ mod tests {
             });
             let status = json!({ "phase": "Running", "containerStatuses": ended.collect::<Vec<_>>() });
             pod.status = serde_json::from_value(status).unwrap();
-            left_in(&pod).map(|(name, _)| name)
+            checkpoint_message(&pod).map(|(name, _)| name)
         };
         assert_eq!(left(&[("b", 0, "8"), ("a", 0, "9")]).as_deref(), Some("a"));
         assert_eq!(left(&[("a", 1, "the end of its log"), ("b", 0, "8")]).as_deref(), Some("b"));
@@ -455,9 +456,9 @@ mod tests {
             },
         }))
         .unwrap();
-        let taken = use_of(&pod);
+        let taken = foreign_usage_of(&pod);
         assert_eq!((taken.cpu.0, taken.extended.get(PODS)), (1_110, Some(&1)));
         pod.status = serde_json::from_value(json!({ "phase": "Succeeded" })).unwrap();
-        assert_eq!(use_of(&pod), Resources::default());
+        assert_eq!(foreign_usage_of(&pod), Resources::default());
     }
 }

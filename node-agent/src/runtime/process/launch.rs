@@ -77,14 +77,14 @@ pub enum ConnectError {
 
 /// A connection to a guard that has answered the hello.
 #[derive(Debug)]
-pub(super) struct Guard {
+pub(super) struct GuardConnection {
     stream: UnixStream,
     buffer: Vec<u8>,
     /// Id of the guard process. A new id means that all processes of the previous guard are dead.
     pub(super) instance: u128,
 }
 
-impl Guard {
+impl GuardConnection {
     /// Writes one message.
     pub(super) async fn send<T: Encode>(&mut self, message: &T) -> io::Result<()> {
         let frame = encode(message).map_err(io::Error::other)?;
@@ -110,7 +110,7 @@ impl Guard {
 }
 
 /// Connects to the guard of the folder; starts one if there is none.
-pub(super) async fn connect(options: &ProcessOptions) -> Result<Guard, ConnectError> {
+pub(super) async fn connect(options: &ProcessOptions) -> Result<GuardConnection, ConnectError> {
     let begun = Instant::now();
     loop {
         if let Some(guard) = find(&options.state_folder).await? {
@@ -126,11 +126,11 @@ pub(super) async fn connect(options: &ProcessOptions) -> Result<Guard, ConnectEr
 }
 
 /// Connects to the guard of the folder; `None` if there is none.
-pub(super) async fn find(folder: &Path) -> Result<Option<Guard>, ConnectError> {
+pub(super) async fn find(folder: &Path) -> Result<Option<GuardConnection>, ConnectError> {
     let begun = Instant::now();
     loop {
         let reason = match try_connect(folder).await {
-            Ok(stream) => match timeout(HELLO_TIME_MAX, say_hello(stream)).await {
+            Ok(stream) => match timeout(HELLO_TIME_MAX, handshake(stream)).await {
                 Ok(Ok(guard)) => return Ok(Some(guard)),
                 Ok(Err(HelloError::Wrong(found))) => return Err(ConnectError::Hello { found }),
                 // The guard has just exited, or a newer agent's connection has replaced this one.
@@ -161,12 +161,14 @@ enum HelloError {
     Closed(io::Error),
 }
 
-async fn say_hello(stream: UnixStream) -> Result<Guard, HelloError> {
-    let mut guard = Guard { stream, buffer: Vec::new(), instance: 0 };
+async fn handshake(stream: UnixStream) -> Result<GuardConnection, HelloError> {
+    let mut guard = GuardConnection { stream, buffer: Vec::new(), instance: 0 };
     let hello = Request { id: HELLO_KNOWS_UNREADY, body: RequestBody::Hello { version: VERSION } };
     guard.send(&hello).await.map_err(HelloError::Closed)?;
     match guard.receive().await.map_err(HelloError::Closed)? {
-        FromGuard::Answer { body: Answer::Welcome { instance, .. }, .. } => Ok(Guard { instance, ..guard }),
+        FromGuard::Answer { body: Answer::Welcome { instance, .. }, .. } => {
+            Ok(GuardConnection { instance, ..guard })
+        }
         other => Err(HelloError::Wrong(format!("{other:?}").chars().take(200).collect())),
     }
 }

@@ -10,8 +10,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::ProcessOptions;
-use super::launch::{self, Guard};
-use super::reconcile::Told;
+use super::launch::{self, GuardConnection};
+use super::reconcile::ReportedPhases;
 use crate::guard::messages::{Answer, FromGuard, Request, RequestBody};
 use crate::runtime::{REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent};
 
@@ -48,7 +48,7 @@ struct Pending {
 
 /// The link's next step.
 enum Next {
-    GoOn,
+    Continue,
     /// The guard has shut down as requested, another agent has taken over, or the runtime was dropped.
     End,
 }
@@ -56,16 +56,16 @@ enum Next {
 #[derive(Debug)]
 pub(super) struct Link {
     options: ProcessOptions,
-    guard: Guard,
+    guard: GuardConnection,
     commands: mpsc::Receiver<Command>,
     events: mpsc::Sender<RuntimeEvent>,
     /// Requests that are sent but not answered. They are idempotent, and are resent after a reconnect.
     pending: BTreeMap<u64, Pending>,
     request_count: u64,
     lease_until: BootTime,
-    told: Told,
+    reported: ReportedPhases,
     /// True once the first listing has arrived. That listing produces no events.
-    begun: bool,
+    has_baseline: bool,
     /// True if the guard was replaced since the last complete listing.
     guard_changed: bool,
     /// True if an event did not fit into the queue, or may have been missed.
@@ -76,7 +76,7 @@ pub(super) struct Link {
 impl Link {
     pub(super) fn new(
         options: ProcessOptions,
-        guard: Guard,
+        guard: GuardConnection,
         commands: mpsc::Receiver<Command>,
         events: mpsc::Sender<RuntimeEvent>,
     ) -> Self {
@@ -88,8 +88,8 @@ impl Link {
             pending: BTreeMap::new(),
             request_count: 0,
             lease_until: BootTime::default(),
-            told: Told::default(),
-            begun: false,
+            reported: ReportedPhases::default(),
+            has_baseline: false,
             guard_changed: false,
             behind: false,
             listed: Vec::new(),
@@ -100,12 +100,12 @@ impl Link {
         let mut result = self.ask_for_list().await;
         loop {
             match result {
-                Ok(Next::GoOn) => {}
+                Ok(Next::Continue) => {}
                 Ok(Next::End) => return,
                 Err(error) => {
                     tracing::warn!(%error, "connection to the guard lost");
                     match self.reconnect().await {
-                        Next::GoOn => {}
+                        Next::Continue => {}
                         Next::End => return,
                     }
                 }
@@ -121,13 +121,13 @@ impl Link {
                 None => Ok(Next::End),
                 // Skip the request of a caller that has given up. The caller sends a new one if it still
                 // needs it.
-                Some(Command { reply, .. }) if reply.is_closed() => Ok(Next::GoOn),
+                Some(Command { reply, .. }) if reply.is_closed() => Ok(Next::Continue),
                 Some(Command { body, reply }) => self.request(body, Some(reply)).await,
             },
             message = self.guard.receive() => self.handle(message?).await,
             () = sleep(CATCH_UP_PAUSE), if catch_up => {
                 if self.events.capacity() * 2 < self.events.max_capacity() {
-                    return Ok(Next::GoOn);
+                    return Ok(Next::Continue);
                 }
                 self.ask_for_list().await
             }
@@ -152,11 +152,11 @@ impl Link {
                 // The caller has given up.
                 let _ = reply.send(Response { answer, parts: Vec::new() });
             }
-            return Ok(Next::GoOn);
+            return Ok(Next::Continue);
         }
         self.pending.insert(request.id, Pending { body: request.body.clone(), parts: Vec::new(), reply });
         self.guard.send(&request).await?;
-        Ok(Next::GoOn)
+        Ok(Next::Continue)
     }
 
     async fn ask_for_list(&mut self) -> io::Result<Next> {
@@ -176,10 +176,10 @@ impl Link {
                 Ok(Next::End)
             }
             FromGuard::Event(event) => {
-                if self.begun {
-                    self.tell(event);
+                if self.has_baseline {
+                    self.emit(event);
                 }
-                Ok(Next::GoOn)
+                Ok(Next::Continue)
             }
             FromGuard::Listed { id, replica } => {
                 if let Some(pending) = self.pending.get_mut(&id) {
@@ -188,14 +188,14 @@ impl Link {
                     }
                     pending.parts.push(*replica);
                 }
-                Ok(Next::GoOn)
+                Ok(Next::Continue)
             }
             FromGuard::Answer { id, body } => self.handle_answer(id, body).await,
         }
     }
 
     async fn handle_answer(&mut self, id: u64, answer: Answer) -> io::Result<Next> {
-        let Some(Pending { parts, reply, .. }) = self.pending.remove(&id) else { return Ok(Next::GoOn) };
+        let Some(Pending { parts, reply, .. }) = self.pending.remove(&id) else { return Ok(Next::Continue) };
         let ends = answer == Answer::ShuttingDown(true);
         if ends {
             let gone = async { while self.guard.receive().await.is_ok() {} };
@@ -216,27 +216,27 @@ impl Link {
             }
             (None, _) => {}
         }
-        Ok(if ends { Next::End } else { Next::GoOn })
+        Ok(if ends { Next::End } else { Next::Continue })
     }
 
     /// Emits the events that the agent has missed, based on a complete listing.
     fn catch_up(&mut self) {
         let listed = std::mem::take(&mut self.listed);
         self.behind = false;
-        if !std::mem::replace(&mut self.begun, true) {
-            self.told.begin_with(&listed);
+        if !std::mem::replace(&mut self.has_baseline, true) {
+            self.reported.begin_with(&listed);
         }
-        for event in self.told.missing(&listed, !self.guard_changed) {
-            self.tell(event);
+        for event in self.reported.missing(&listed, !self.guard_changed) {
+            self.emit(event);
         }
         // Keep the flag until all missed events are delivered, so that they are attributed to the same cause.
         self.guard_changed &= self.behind;
     }
 
-    fn tell(&mut self, event: RuntimeEvent) {
+    fn emit(&mut self, event: RuntimeEvent) {
         match self.events.try_reserve() {
             Ok(place) => {
-                self.told.note(&event);
+                self.reported.record(&event);
                 place.send(event);
             }
             Err(TrySendError::Full(())) => self.behind = true,
@@ -256,8 +256,8 @@ impl Link {
                 Ok(guard) => {
                     self.guard_changed |= guard.instance != self.guard.instance;
                     self.guard = guard;
-                    match self.repeat().await {
-                        Ok(()) => return Next::GoOn,
+                    match self.resync().await {
+                        Ok(()) => return Next::Continue,
                         Err(error) => error.to_string(),
                     }
                 }
@@ -271,7 +271,7 @@ impl Link {
 
     /// Brings a new connection up to date: sends the lease, requests a listing, then resends unanswered
     /// requests.
-    async fn repeat(&mut self) -> io::Result<()> {
+    async fn resync(&mut self) -> io::Result<()> {
         let pending = std::mem::take(&mut self.pending);
         self.listed.clear();
         if self.lease_until > BootTime::default() {

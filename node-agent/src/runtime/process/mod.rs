@@ -1,10 +1,10 @@
 //! The process runtime: runs the commands of containers as plain processes, through the
 //! [`guard`](crate::guard).
 
-mod farewell;
 mod launch;
 mod link;
 mod reconcile;
+mod shutdown;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -25,10 +25,10 @@ use super::{
     StartError, StopError, Unavailable,
 };
 use crate::guard::messages::{Answer, RequestBody};
-use crate::guard::{HOSTS_FOLDER, enter, left, limits, logs};
-pub use farewell::end_guard;
+use crate::guard::{HOSTS_FOLDER, checkpoint_files, enter, limits, logs};
 pub use launch::ConnectError;
 use link::{Command, Link, Response};
+pub use shutdown::stop_guard;
 
 /// Capacity of the queue of requests to the guard.
 const COMMAND_QUEUE_LEN: usize = 256;
@@ -139,7 +139,7 @@ fn unexpected(answer: &Answer) -> Unavailable {
 
 #[async_trait]
 impl Runtime for ProcessRuntime {
-    fn moment(&self) -> Micros {
+    fn default_min_ready(&self) -> Micros {
         Micros::from_secs(1)
     }
 
@@ -151,7 +151,7 @@ impl Runtime for ProcessRuntime {
         Some(self.state_folder.parent()?.join(HOSTS_FOLDER))
     }
 
-    fn entry_to(&self, replica: &RunningReplica) -> Result<Vec<OsString>, String> {
+    fn exec_prefix(&self, replica: &RunningReplica) -> Result<Vec<OsString>, String> {
         let pid = replica.pid.ok_or_else(|| format!("no process of it runs now: it is {}", replica.phase))?;
         Ok(self
             .shim_command
@@ -199,9 +199,9 @@ impl Runtime for ProcessRuntime {
         }
     }
 
-    async fn left(&self, replica: &ReplicaId, token: Token) -> Result<Option<Reference>, String> {
+    async fn checkpoint(&self, replica: &ReplicaId, token: Token) -> Result<Option<Reference>, String> {
         let (folder, replica) = (self.state_folder.clone(), replica.clone());
-        let read = tokio::task::spawn_blocking(move || left::read(&folder, &replica, token));
+        let read = tokio::task::spawn_blocking(move || checkpoint_files::read(&folder, &replica, token));
         read.await.unwrap_or_else(|error| Err(error.to_string()))
     }
 

@@ -9,9 +9,9 @@ use crate::runtime::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKin
 
 /// The token and phase of each replica, as last reported to the agent.
 #[derive(Debug, Default)]
-pub(super) struct Told(BTreeMap<ReplicaId, (Token, ReplicaPhase)>);
+pub(super) struct ReportedPhases(BTreeMap<ReplicaId, (Token, ReplicaPhase)>);
 
-impl Told {
+impl ReportedPhases {
     /// Sets the baseline from a listing, which the agent fetches itself.
     pub(super) fn begin_with(&mut self, listed: &[RunningReplica]) {
         let entry = |r: &RunningReplica| (r.workload.replica.clone(), (r.workload.token, r.phase.clone()));
@@ -19,7 +19,7 @@ impl Told {
     }
 
     /// Records an event that was delivered to the agent.
-    pub(super) fn note(&mut self, event: &RuntimeEvent) {
+    pub(super) fn record(&mut self, event: &RuntimeEvent) {
         let phase = match &event.kind {
             RuntimeEventKind::Started { .. } => match self.0.get(&event.replica) {
                 Some((token, _)) if *token == event.token => return,

@@ -27,7 +27,7 @@ use codeco_protocol::workload::{PartitionPolicy, Workload};
 
 use super::{Exit, REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable};
 pub(crate) use back_off::BackOff;
-use replica::{Cause, Replica};
+use replica::{EndCause, Replica};
 
 /// Maximum number of containers per replica.
 pub(crate) const CONTAINER_COUNT_MAX: usize = 32;
@@ -144,7 +144,7 @@ impl Supervisor {
 
     /// Adopts a workload that an earlier supervisor had allowed to run. It may be running already, so it is
     /// accepted even if the lease has expired, and is then killed as usual.
-    pub(crate) fn handle_heir(&mut self, now: BootTime, workload: Workload, out: &mut Vec<Action>) {
+    pub(crate) fn handle_recovered(&mut self, now: BootTime, workload: Workload, out: &mut Vec<Action>) {
         self.replicas.insert(workload.replica.clone(), Replica::start(now, workload, out));
     }
 
@@ -206,7 +206,7 @@ impl Supervisor {
         // Issue all kills first, so that nothing slow comes between lease expiry and the last kill.
         for replica in self.replicas.values_mut() {
             if lease_over && replica.must_die_at_lease_end() {
-                replica.end(Cause::LeaseExpired, Signal::Kill, out);
+                replica.end(EndCause::LeaseExpired, Signal::Kill, out);
             }
         }
         for replica in self.replicas.values_mut() {

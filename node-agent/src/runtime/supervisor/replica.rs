@@ -13,7 +13,7 @@ const FAILED_STARTS_MAX: u32 = 8;
 
 /// The reason why a replica ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum EndCause {
     Finished,
     Failed(String),
     LeaseExpired,
@@ -26,10 +26,10 @@ enum State {
     Alive,
     /// Terminating. It is killed at `kill_at`, which is `None` once the kill was sent.
     Ending {
-        cause: Cause,
+        cause: EndCause,
         kill_at: Option<BootTime>,
     },
-    Over(Cause),
+    Over(EndCause),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ struct Container {
     since: BootTime,
     back_off: BackOff,
     /// The reason why the current start could not run the program.
-    lack: Option<String>,
+    start_error: Option<String>,
     /// Number of consecutive starts that could not run the program.
     failed_starts: u32,
 }
@@ -76,7 +76,7 @@ impl Replica {
             pid: None,
             since: now,
             back_off: BackOff::default(),
-            lack: None,
+            start_error: None,
             failed_starts: 0,
         };
         let containers: Vec<Container> = workload.spec.containers.iter().map(spawning).collect();
@@ -100,7 +100,7 @@ impl Replica {
 
     /// Returns `true` if the replica has ended and no longer belongs to this node.
     pub(super) fn is_stopped(&self) -> bool {
-        matches!(self.state, State::Over(Cause::Stopped | Cause::Rejected(_)))
+        matches!(self.state, State::Over(EndCause::Stopped | EndCause::Rejected(_)))
     }
 
     /// Returns `true` if the replica must be killed when the lease expires.
@@ -145,16 +145,16 @@ impl Replica {
     /// `Stopped`.
     pub(super) fn stop(&mut self, now: BootTime, out: &mut Vec<Action>) {
         match &mut self.state {
-            State::Alive => self.end_with_grace(now, Cause::Stopped, out),
-            State::Ending { cause, .. } => *cause = Cause::Stopped,
+            State::Alive => self.end_with_grace(now, EndCause::Stopped, out),
+            State::Ending { cause, .. } => *cause = EndCause::Stopped,
             State::Over(cause) => {
-                *cause = Cause::Stopped;
+                *cause = EndCause::Stopped;
                 out.push(self.event(RuntimeEventKind::Stopped));
             }
         }
     }
 
-    fn end_with_grace(&mut self, now: BootTime, cause: Cause, out: &mut Vec<Action>) {
+    fn end_with_grace(&mut self, now: BootTime, cause: EndCause, out: &mut Vec<Action>) {
         self.state = State::Ending { cause, kill_at: Some(now + self.workload.spec.stop_grace) };
         self.signal_all(Signal::Terminate, out);
         self.finish_if_gone(out);
@@ -162,7 +162,7 @@ impl Replica {
 
     /// Ends the replica for `cause`. If it is already ending, the earlier cause is kept, but the grace period
     /// is cut short.
-    pub(super) fn end(&mut self, cause: Cause, signal: Signal, out: &mut Vec<Action>) {
+    pub(super) fn end(&mut self, cause: EndCause, signal: Signal, out: &mut Vec<Action>) {
         match &mut self.state {
             State::Alive => self.state = State::Ending { cause, kill_at: None },
             State::Ending { kill_at, .. } => *kill_at = None,
@@ -204,7 +204,7 @@ impl Replica {
         match failure {
             SpawnFailure::Transient(_) if self.state == State::Alive => self.restart(now, index, out),
             SpawnFailure::Transient(message) | SpawnFailure::Permanent(message) => {
-                self.end(Cause::Failed(message), Signal::Kill, out);
+                self.end(EndCause::Failed(message), Signal::Kill, out);
             }
         }
     }
@@ -214,7 +214,7 @@ impl Replica {
         if container.state == ContainerState::Starting {
             container.state = ContainerState::Running;
         }
-        if !self.ready && self.state == State::Alive && self.containers.iter().all(Container::is_well) {
+        if !self.ready && self.state == State::Alive && self.containers.iter().all(Container::is_healthy) {
             self.ready = true;
             out.push(self.event(RuntimeEventKind::Ready));
         }
@@ -234,10 +234,10 @@ impl Replica {
     pub(super) fn handle_not_runnable(&mut self, index: usize, message: String, out: &mut Vec<Action>) {
         // Fail instead of retrying: the other containers may have done work that must not be repeated.
         if self.workload.spec.restart == RestartPolicy::Never && self.containers.len() > 1 {
-            return self.end(Cause::Failed(message), Signal::Kill, out);
+            return self.end(EndCause::Failed(message), Signal::Kill, out);
         }
         if let Some(container) = self.containers.get_mut(index) {
-            container.lack = Some(message.clone());
+            container.start_error = Some(message.clone());
         }
         self.handle_unready(index, message, out);
     }
@@ -247,7 +247,7 @@ impl Replica {
         container.state = ContainerState::Draining(exit);
         container.pid = None;
         // Do not report the exit status after a failed start; it would hide the real reason.
-        if container.lack.is_none() {
+        if container.start_error.is_none() {
             let container = self.name(index);
             out.push(self.event(RuntimeEventKind::Exited { container, exit }));
         }
@@ -257,14 +257,14 @@ impl Replica {
         let Some(container) = self.containers.get_mut(index) else { return };
         let ContainerState::Draining(exit) = container.state else { return };
         container.state = ContainerState::Over(exit);
-        let lack = container.lack.take();
+        let lack = container.start_error.take();
         container.failed_starts = if lack.is_some() { container.failed_starts + 1 } else { 0 };
         let gives_up = container.failed_starts >= FAILED_STARTS_MAX;
         if self.state != State::Alive {
             return self.finish_if_gone(out);
         }
         match (lack, self.workload.spec.restart) {
-            (Some(lack), _) if gives_up => self.end_with_grace(now, Cause::Rejected(lack), out),
+            (Some(lack), _) if gives_up => self.end_with_grace(now, EndCause::Rejected(lack), out),
             (Some(_), _) | (None, RestartPolicy::Always) => self.restart(now, index, out),
             (None, RestartPolicy::OnFailure) if !exit.success() => self.restart(now, index, out),
             (None, RestartPolicy::OnFailure | RestartPolicy::Never) => self.conclude(out),
@@ -289,8 +289,8 @@ impl Replica {
             return;
         }
         let cause = match exits().find(|(_, exit)| !exit.success()) {
-            None => Cause::Finished,
-            Some((index, exit)) => Cause::Failed(format!(
+            None => EndCause::Finished,
+            Some((index, exit)) => EndCause::Failed(format!(
                 "container {:?} ended with {exit} and its restart policy does not start it again; see its log",
                 self.name(index)
             )),
@@ -306,11 +306,11 @@ impl Replica {
         }
         let cause = cause.clone();
         let kind = match &cause {
-            Cause::Finished => RuntimeEventKind::Finished,
-            Cause::Failed(message) => RuntimeEventKind::Failed { message: message.clone() },
-            Cause::LeaseExpired => RuntimeEventKind::LeaseExpired,
-            Cause::Stopped => RuntimeEventKind::Stopped,
-            Cause::Rejected(message) => RuntimeEventKind::Rejected { message: message.clone() },
+            EndCause::Finished => RuntimeEventKind::Finished,
+            EndCause::Failed(message) => RuntimeEventKind::Failed { message: message.clone() },
+            EndCause::LeaseExpired => RuntimeEventKind::LeaseExpired,
+            EndCause::Stopped => RuntimeEventKind::Stopped,
+            EndCause::Rejected(message) => RuntimeEventKind::Rejected { message: message.clone() },
         };
         self.state = State::Over(cause);
         out.push(self.event(kind));
@@ -344,10 +344,12 @@ impl Replica {
 
     fn phase(&self) -> ReplicaPhase {
         match &self.state {
-            State::Over(Cause::Finished) => ReplicaPhase::Finished,
-            State::Over(Cause::Failed(message)) => ReplicaPhase::Failed { message: message.clone() },
-            State::Over(Cause::LeaseExpired) => ReplicaPhase::LeaseExpired,
-            State::Over(Cause::Stopped | Cause::Rejected(_)) | State::Ending { .. } => ReplicaPhase::Stopping,
+            State::Over(EndCause::Finished) => ReplicaPhase::Finished,
+            State::Over(EndCause::Failed(message)) => ReplicaPhase::Failed { message: message.clone() },
+            State::Over(EndCause::LeaseExpired) => ReplicaPhase::LeaseExpired,
+            State::Over(EndCause::Stopped | EndCause::Rejected(_)) | State::Ending { .. } => {
+                ReplicaPhase::Stopping
+            }
             State::Alive => {
                 let waits = |c: &Container| matches!(c.state, ContainerState::Waiting(_));
                 if self.containers.iter().any(waits) {
@@ -380,7 +382,7 @@ impl Replica {
 
 impl Container {
     /// Returns `true` if the container is running or has exited successfully.
-    fn is_well(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         match self.state {
             ContainerState::Running => true,
             ContainerState::Draining(exit) | ContainerState::Over(exit) => exit.success(),

@@ -49,22 +49,22 @@ fn workload(partition: PartitionPolicy, restart: RestartPolicy, containers: usiz
 }
 
 /// A test harness: a supervisor with one replica.
-struct Trial {
+struct Harness {
     supervisor: Supervisor,
     replica: ReplicaId,
 }
 
-impl Trial {
+impl Harness {
     /// Creates a harness in which all containers are running.
     fn running(workload: Workload) -> Self {
         let mut trial = Self { supervisor: Supervisor::default(), replica: workload.replica.clone() };
         trial.supervisor.handle_lease(at(60_000));
         let containers = workload.spec.containers.len();
-        trial.tell(|s, out| s.handle_start(T0, workload, out).unwrap());
+        trial.feed(|s, out| s.handle_start(T0, workload, out).unwrap());
         for index in 0..containers {
             let slot = trial.slot(index);
-            trial.tell(|s, out| s.handle_spawned(T0, &slot, Some(10), out));
-            trial.tell(|s, out| s.handle_running(&slot, out));
+            trial.feed(|s, out| s.handle_spawned(T0, &slot, Some(10), out));
+            trial.feed(|s, out| s.handle_running(&slot, out));
         }
         assert_eq!(trial.phase(), Some(ReplicaPhase::Running));
         trial
@@ -74,7 +74,7 @@ impl Trial {
         Slot { replica: self.replica.clone(), container }
     }
 
-    fn tell(&mut self, note: impl FnOnce(&mut Supervisor, &mut Vec<Action>)) -> Vec<Action> {
+    fn feed(&mut self, note: impl FnOnce(&mut Supervisor, &mut Vec<Action>)) -> Vec<Action> {
         let mut out = Vec::new();
         note(&mut self.supervisor, &mut out);
         out
@@ -82,7 +82,7 @@ impl Trial {
 
     fn ends(&mut self, now: BootTime, container: usize, code: i32) -> Vec<Action> {
         let slot = self.slot(container);
-        self.tell(|s, out| {
+        self.feed(|s, out| {
             s.handle_exited(&slot, Exit::Code(code), out);
             s.handle_gone(now, &slot, out);
         })
@@ -103,7 +103,7 @@ fn kinds(actions: &[Action]) -> Vec<RuntimeEventKind> {
 
 #[test]
 fn crashing_container_waits_twice_as_long_each_time_up_to_thirty_seconds() {
-    let mut trial = Trial::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
+    let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
     let (slot, mut now, mut delays) = (trial.slot(0), T0, Vec::new());
     for _ in 0..11 {
         let said = kinds(&trial.ends(now, 0, 1));
@@ -111,9 +111,9 @@ fn crashing_container_waits_twice_as_long_each_time_up_to_thirty_seconds() {
         delays.push(delay.0 / 1_000);
         assert_eq!(trial.supervisor.deadline(), Some(now + *delay));
         now = now + *delay;
-        let said = trial.tell(|s, out| s.handle_time(now, out));
+        let said = trial.feed(|s, out| s.handle_time(now, out));
         assert_eq!(said, vec![Action::Spawn(slot.clone())]);
-        trial.tell(|s, out| s.handle_spawned(now, &slot, None, out));
+        trial.feed(|s, out| s.handle_spawned(now, &slot, None, out));
     }
     assert_eq!(delays, [100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 30_000, 30_000]);
 
@@ -125,13 +125,13 @@ fn crashing_container_waits_twice_as_long_each_time_up_to_thirty_seconds() {
 
 #[test]
 fn lease_end_kills_the_fenced_replica_even_while_it_stops_with_grace() {
-    let mut trial = Trial::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 2));
+    let mut trial = Harness::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 2));
     assert_eq!(trial.supervisor.deadline(), Some(at(60_000)));
     let replica = trial.replica.clone();
-    trial.tell(|s, out| s.handle_stop(at(59_000), &replica, token(1), 4, out).unwrap());
+    trial.feed(|s, out| s.handle_stop(at(59_000), &replica, token(1), 4, out).unwrap());
     assert_eq!(trial.supervisor.deadline(), Some(at(60_000)), "the lease ends before the grace");
 
-    let said = trial.tell(|s, out| s.handle_time(at(60_000), out));
+    let said = trial.feed(|s, out| s.handle_time(at(60_000), out));
     let kill = |index| Action::Signal(trial.slot(index), Signal::Kill);
     assert_eq!(said, vec![kill(0), kill(1)]);
     assert_eq!(trial.supervisor.deadline(), None, "nothing is left to wait for but the processes");
@@ -144,10 +144,10 @@ fn lease_end_kills_the_fenced_replica_even_while_it_stops_with_grace() {
 
 #[test]
 fn lease_extended_in_time_kills_nothing_and_a_late_extension_revives_nothing() {
-    let mut trial = Trial::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 1));
+    let mut trial = Harness::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 1));
     trial.supervisor.handle_lease(at(90_000));
-    assert_eq!(trial.tell(|s, out| s.handle_time(at(89_999), out)), vec![]);
-    trial.tell(|s, out| s.handle_time(at(90_000), out));
+    assert_eq!(trial.feed(|s, out| s.handle_time(at(89_999), out)), vec![]);
+    trial.feed(|s, out| s.handle_time(at(90_000), out));
     trial.supervisor.handle_lease(at(120_000));
     let said = kinds(&trial.ends(at(90_001), 0, 0));
     assert_eq!(said.last(), Some(&RuntimeEventKind::LeaseExpired));
@@ -170,7 +170,7 @@ fn autonomous_replica_knows_no_lease() {
 #[test]
 fn replica_of_two_containers_finishes_when_both_have_and_fails_if_one_did() {
     for (code, finished) in [(0, true), (2, false)] {
-        let mut trial = Trial::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 2));
+        let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 2));
         trial.ends(at(1), 0, code);
         assert_eq!(trial.phase(), Some(ReplicaPhase::Running));
         let said = kinds(&trial.ends(at(2), 1, 0));
@@ -182,11 +182,11 @@ fn replica_of_two_containers_finishes_when_both_have_and_fails_if_one_did() {
 
 #[test]
 fn stop_while_waiting_for_a_restart_is_proven_at_once() {
-    let mut trial = Trial::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
+    let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
     trial.ends(at(1), 0, 1);
     assert_eq!(trial.phase(), Some(ReplicaPhase::BackingOff));
     let replica = trial.replica.clone();
-    let said = trial.tell(|s, out| s.handle_stop(at(2), &replica, token(1), 9, out).unwrap());
+    let said = trial.feed(|s, out| s.handle_stop(at(2), &replica, token(1), 9, out).unwrap());
     assert_eq!(kinds(&said), vec![RuntimeEventKind::Stopped]);
     assert_eq!(said.last(), Some(&Action::StopProven(9)));
 }
@@ -197,24 +197,24 @@ fn short_machine_is_tried_again_and_a_wrong_manifest_is_not() {
         (SpawnFailure::Transient("no memory".into()), false),
         (SpawnFailure::Permanent("no command".into()), true),
     ] {
-        let mut trial = Trial::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
+        let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
         trial.ends(at(1), 0, 1);
         let slot = trial.slot(0);
-        trial.tell(|s, out| s.handle_time(at(101), out));
-        trial.tell(|s, out| s.handle_spawn_failed(at(101), &slot, failure, out));
+        trial.feed(|s, out| s.handle_time(at(101), out));
+        trial.feed(|s, out| s.handle_spawn_failed(at(101), &slot, failure, out));
         assert_eq!(trial.phase().unwrap().is_ended(), ended);
     }
 }
 
 #[test]
 fn stop_never_reaches_a_replica_that_ended_and_was_replaced() {
-    let mut trial = Trial::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 1));
+    let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 1));
     trial.ends(at(1), 0, 0);
     let newer =
         Workload { token: token(2), ..workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 1) };
-    trial.tell(|s, out| s.handle_start(at(2), newer, out).unwrap());
+    trial.feed(|s, out| s.handle_start(at(2), newer, out).unwrap());
     let replica = trial.replica.clone();
-    trial.tell(|s, out| {
+    trial.feed(|s, out| {
         let refused = s.handle_stop(at(3), &replica, token(1), 1, out);
         assert!(matches!(refused, Err(StopError::Stale { .. })), "{refused:?}");
     });
@@ -223,28 +223,28 @@ fn stop_never_reaches_a_replica_that_ended_and_was_replaced() {
 
 #[test]
 fn replica_is_ready_only_while_every_container_serves() {
-    let mut trial = Trial::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 2));
+    let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 2));
     let (first, second) = (trial.slot(0), trial.slot(1));
-    let out = trial.tell(|s, out| s.handle_unready(&first, "why".into(), out));
+    let out = trial.feed(|s, out| s.handle_unready(&first, "why".into(), out));
     assert_eq!(kinds(&out), [RuntimeEventKind::Unready { message: "why".into() }]);
     assert_eq!(trial.phase(), Some(ReplicaPhase::Starting));
-    assert_eq!(kinds(&trial.tell(|s, out| s.handle_running(&first, out))), [RuntimeEventKind::Ready]);
+    assert_eq!(kinds(&trial.feed(|s, out| s.handle_running(&first, out))), [RuntimeEventKind::Ready]);
 
-    trial.tell(|s, out| s.handle_unready(&first, "why".into(), out));
-    trial.tell(|s, out| s.handle_exited(&second, Exit::Code(1), out));
-    trial.tell(|s, out| s.handle_gone(at(1), &second, out));
-    assert_eq!(trial.tell(|s, out| s.handle_running(&first, out)), [], "the second waits for its restart");
+    trial.feed(|s, out| s.handle_unready(&first, "why".into(), out));
+    trial.feed(|s, out| s.handle_exited(&second, Exit::Code(1), out));
+    trial.feed(|s, out| s.handle_gone(at(1), &second, out));
+    assert_eq!(trial.feed(|s, out| s.handle_running(&first, out)), [], "the second waits for its restart");
 }
 
 #[test]
 fn start_that_the_node_lacks_something_for_is_tried_eight_times_and_then_left_to_another_node() {
     for restart in [RestartPolicy::Always, RestartPolicy::Never] {
         let workload = workload(PartitionPolicy::Autonomous, restart, 1);
-        let mut trial = Trial { supervisor: Supervisor::default(), replica: workload.replica.clone() };
-        trial.tell(|s, out| s.handle_start(T0, workload, out).unwrap());
+        let mut trial = Harness { supervisor: Supervisor::default(), replica: workload.replica.clone() };
+        trial.feed(|s, out| s.handle_start(T0, workload, out).unwrap());
         let (slot, mut now) = (trial.slot(0), T0);
         for tries in 1..=8 {
-            let out = trial.tell(|s, out| {
+            let out = trial.feed(|s, out| {
                 s.handle_spawned(now, &slot, None, &mut Vec::new());
                 s.handle_not_runnable(&slot, "no program".into(), out);
                 s.handle_exited(&slot, Exit::Code(127), out);
@@ -257,7 +257,7 @@ fn start_that_the_node_lacks_something_for_is_tried_eight_times_and_then_left_to
                 "{then:?}"
             );
             now = trial.supervisor.deadline().unwrap_or(now);
-            trial.tell(|s, out| s.handle_time(now, out));
+            trial.feed(|s, out| s.handle_time(now, out));
         }
         assert_eq!((trial.phase(), now), (None, at(12_700)));
     }

@@ -13,192 +13,205 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::super::electorate::{Electorate, Voter};
 use super::super::voter::Refusal;
+use super::leadership::Leadership;
 use super::record::{ElectionRecord, snapshot_records};
-use super::reign::Reign;
-use super::{Elector, ElectorNote, ElectorOutput, Standing, VOTES_PER_LEASE, binding};
+use super::{Elector, ElectorNote, ElectorOutput, RaftRole, VOTER_LEASES_PER_NODE_LEASE, vote_lease};
 
 /// The random election delay is at most a voter's lease divided by this, before back-off.
-const PAUSES_PER_LEASE: u64 = 4;
+const ELECTION_DELAYS_PER_LEASE: u64 = 4;
 
 /// A request for a vote or a pre-vote.
 #[derive(Clone, Copy)]
-pub(super) struct Ask {
+pub(super) struct VoteRequest {
     pub(super) nonce: u64,
     pub(super) term: Term,
     pub(super) last: Position,
-    pub(super) canvass: bool,
+    pub(super) pre_vote: bool,
 }
 
 /// The state of a pre-vote for one term.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Canvass {
+pub(super) struct PreVote {
     term: Term,
-    willing: BTreeSet<Voter>,
-    pub(super) give_up: BootTime,
+    granted_by: BTreeSet<Voter>,
+    pub(super) deadline: BootTime,
     pub(super) next_send: BootTime,
 }
 
 impl Elector {
     /// Returns the time at which this member starts a pre-vote, or `None` if it may not lead.
-    pub(super) fn due(&self) -> Option<BootTime> {
+    pub(super) fn election_deadline(&self) -> Option<BootTime> {
         let electorate = self.electorate.as_ref()?;
-        if self.left_out_by.is_some_and(|version| version > electorate.version())
+        if self.removed_in_version.is_some_and(|version| version > electorate.version())
             || !electorate.may_lead(self.me())
         {
             return None;
         }
-        let own = self.ballot.promised().owner == self.me().member;
-        let free = if own { self.not_before } else { self.not_before.max(self.ballot.bound_until()) };
-        Some(if electorate.majority() == 1 { free } else { free + self.whole_pause() })
+        let own = self.voter_state.promised().owner == self.me().member;
+        let free = if own { self.not_before } else { self.not_before.max(self.voter_state.bound_until()) };
+        Some(if electorate.majority() == 1 { free } else { free + self.election_delay_with_backoff() })
     }
 
     /// Returns the election delay including back-off. It separates candidates that become free to run at the
     /// same time.
-    fn whole_pause(&self) -> Micros {
+    fn election_delay_with_backoff(&self) -> Micros {
         let lease = self.lease().duration;
-        let factor = self.unrest.factor(self.ballot.bound_until(), lease);
-        let least = (lease.0 / PAUSES_PER_LEASE).saturating_mul(factor - 1);
-        Micros(least.saturating_add(self.pause.0.saturating_mul(factor)))
+        let factor = self.backoff.factor(self.voter_state.bound_until(), lease);
+        let least = (lease.0 / ELECTION_DELAYS_PER_LEASE).saturating_mul(factor - 1);
+        Micros(least.saturating_add(self.election_delay.0.saturating_mul(factor)))
     }
 
     /// Picks a new random election delay.
-    fn draw_pause(&mut self) {
-        self.pause = self.draw(Micros(self.lease().duration.0 / PAUSES_PER_LEASE));
+    fn randomize_election_delay(&mut self) {
+        self.election_delay = self.random_below(Micros(self.lease().duration.0 / ELECTION_DELAYS_PER_LEASE));
     }
 
     fn next_term(&self) -> Term {
-        let next = self.ballot.promised().max(self.floor).max(self.lead.term()).next_for(self.me().member);
+        let next =
+            self.voter_state.promised().max(self.term_floor).max(self.lead.term()).next_for(self.me().member);
         // A member that has seen no lead since it started knows terms only from its disk, which may be a
         // restored snapshot or a new machine's.
         if self.warm { next } else { Term { number: next.number.max(self.config.first_term), ..next } }
     }
 
-    pub(super) fn begin_canvass(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+    pub(super) fn start_pre_vote(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let term = self.next_term();
-        if self.ballot.would_grant(now, term, self.ballot.last()).is_err() {
-            self.give_way(now);
+        if self.voter_state.would_grant(now, term, self.voter_state.last()).is_err() {
+            self.withdraw(now);
             return;
         }
         let (lease, me) = (self.lease(), self.me());
-        self.standing = Standing::Canvassing(Canvass {
+        self.role = RaftRole::PreCandidate(PreVote {
             term,
-            willing: BTreeSet::from([me]),
-            give_up: now + lease.duration,
+            granted_by: BTreeSet::from([me]),
+            deadline: now + lease.duration,
             next_send: now,
         });
-        self.count_the_willing(now, out);
-        self.go_on_canvassing(now, out);
+        self.tally_pre_votes(now, out);
+        self.tick_pre_vote(now, out);
     }
 
-    pub(super) fn go_on_canvassing(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+    pub(super) fn tick_pre_vote(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let resend = self.config.lead.resend;
-        let Standing::Canvassing(canvass) = &mut self.standing else { return };
-        if canvass.give_up <= now {
-            self.give_way(now);
+        let RaftRole::PreCandidate(pre_vote) = &mut self.role else { return };
+        if pre_vote.deadline <= now {
+            self.withdraw(now);
             return;
         }
-        if canvass.next_send > now {
+        if pre_vote.next_send > now {
             return;
         }
-        canvass.next_send = now + resend;
-        let (term, last) = (canvass.term, self.ballot.last());
+        pre_vote.next_send = now + resend;
+        let (term, last) = (pre_vote.term, self.voter_state.last());
         let Some(electorate) = self.electorate.clone() else { return };
         for (voter, _) in electorate.voters().filter(|(voter, _)| *voter != self.me()) {
             let life = voter.incarnation;
-            let ask = ElectionMessage::Ask { life, nonce: 0, term, last, canvass: true };
+            let ask = ElectionMessage::Ask { life, nonce: 0, term, last, pre_vote: true };
             self.send(voter.member, ask, out);
         }
     }
 
     /// Becomes a follower and waits a random time before running again.
-    pub(super) fn give_way(&mut self, now: BootTime) {
-        self.standing = Standing::Idle;
+    pub(super) fn withdraw(&mut self, now: BootTime) {
+        self.role = RaftRole::Follower;
         let lease = self.lease().duration;
         self.not_before = now + Micros(lease.0 / 8);
-        self.draw_pause();
+        self.randomize_election_delay();
     }
 
-    pub(super) fn handle_willing(
+    pub(super) fn handle_pre_vote_granted(
         &mut self,
         now: BootTime,
         voter: Voter,
         term: Term,
         out: &mut Vec<ElectorOutput>,
     ) {
-        if let Standing::Canvassing(canvass) = &mut self.standing
-            && canvass.term == term
+        if let RaftRole::PreCandidate(pre_vote) = &mut self.role
+            && pre_vote.term == term
         {
-            canvass.willing.insert(voter);
-            self.count_the_willing(now, out);
+            pre_vote.granted_by.insert(voter);
+            self.tally_pre_votes(now, out);
         }
     }
 
-    fn count_the_willing(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
-        let (Standing::Canvassing(canvass), Some(electorate)) = (&self.standing, &self.electorate) else {
+    fn tally_pre_votes(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+        let (RaftRole::PreCandidate(pre_vote), Some(electorate)) = (&self.role, &self.electorate) else {
             return;
         };
-        if electorate.reached(|voter| canvass.willing.contains(&voter).then_some(())).is_some() {
-            let (term, electorate) = (canvass.term, electorate.clone());
-            self.stand(now, term, electorate, out);
+        if electorate.quorum_value(|voter| pre_vote.granted_by.contains(&voter).then_some(())).is_some() {
+            let (term, electorate) = (pre_vote.term, electorate.clone());
+            self.become_candidate(now, term, electorate, out);
         }
     }
 
     /// Requests the real votes, after a majority has granted the pre-vote for `term`.
-    fn stand(&mut self, now: BootTime, term: Term, electorate: Electorate, out: &mut Vec<ElectorOutput>) {
-        let (lease, served) = (self.lease(), self.ballot.bound_until());
-        self.standing = Standing::Idle;
-        if self.ballot.grant(now, term, self.ballot.last(), &lease).is_err() {
-            self.give_way(now);
+    fn become_candidate(
+        &mut self,
+        now: BootTime,
+        term: Term,
+        electorate: Electorate,
+        out: &mut Vec<ElectorOutput>,
+    ) {
+        let (lease, served) = (self.lease(), self.voter_state.bound_until());
+        self.role = RaftRole::Follower;
+        if self.voter_state.grant(now, term, self.voter_state.last(), &lease).is_err() {
+            self.withdraw(now);
             return;
         }
         out.push(ElectorOutput::Journal(ElectionRecord::Promised(term)));
-        self.unrest.term_begins(now, served, lease.duration);
-        self.incoming = None;
-        self.nonces = self.nonces.wrapping_add(1 << 20);
-        let mut reign = Reign::candidate(now, self.me(), term, electorate, self.nonces, &lease);
-        if let recorded @ 1.. = self.lead.recorded_lease().0 / VOTES_PER_LEASE {
-            reign.first_lease = Micros(recorded).min(lease.duration);
-            reign.stood_with = Some(self.ballot.last());
+        self.backoff.on_term_start(now, served, lease.duration);
+        self.incoming_snapshot = None;
+        self.nonce_base = self.nonce_base.wrapping_add(1 << 20);
+        let mut leadership = Leadership::candidate(now, self.me(), term, electorate, self.nonce_base, &lease);
+        if let recorded @ 1.. = self.lead.recorded_lease().0 / VOTER_LEASES_PER_NODE_LEASE {
+            leadership.initial_lease = Micros(recorded).min(lease.duration);
+            leadership.candidacy_position = Some(self.voter_state.last());
         }
-        self.standing = Standing::Reigning(Box::new(reign));
-        self.ask_all(now, out);
-        self.open_if_won(now, out);
+        self.role = RaftRole::Leader(Box::new(leadership));
+        self.request_votes(now, out);
+        self.become_leader_if_elected(now, out);
     }
 
-    pub(super) fn handle_ask(&mut self, now: BootTime, ask: Ask, out: &mut Vec<ElectorOutput>) {
-        let Ask { nonce, term, last, canvass } = ask;
-        let (from, lease, life) = (term.owner, self.lease(), self.life);
-        let lapsed = matches!(&self.standing, Standing::Reigning(reign) if reign.open && now >= reign.office.lease_until());
+    pub(super) fn handle_vote_request(
+        &mut self,
+        now: BootTime,
+        request: VoteRequest,
+        out: &mut Vec<ElectorOutput>,
+    ) {
+        let VoteRequest { nonce, term, last, pre_vote: canvass } = request;
+        let (from, lease, life) = (term.owner, self.lease(), self.incarnation);
+        let lapsed = matches!(&self.role, RaftRole::Leader(leadership) if leadership.elected && now >= leadership.quorum.lease_until());
         if lapsed && from != self.me().member {
-            self.resign(now, "a majority of the voters did not answer, and another member stands", out);
+            self.step_down(now, "a majority of the voters did not answer, and another member stands", out);
         }
-        let (before, served) = (self.ballot.promised(), self.ballot.bound_until());
+        let (before, served) = (self.voter_state.promised(), self.voter_state.bound_until());
         let verdict = if !term.is_possible() {
             Err(Refusal::OldTerm(before))
         } else if canvass {
-            self.ballot.would_grant(now, term, last)
+            self.voter_state.would_grant(now, term, last)
         } else {
-            self.ballot.grant(now, term, last, &binding(&self.config, &self.lead))
+            self.voter_state.grant(now, term, last, &vote_lease(&self.config, &self.lead))
         };
         if verdict.is_err() {
-            self.send(from, ElectionMessage::Refused { life, promised: self.ballot.promised() }, out);
+            self.send(from, ElectionMessage::Refused { life, promised: self.voter_state.promised() }, out);
             return;
         }
         if canvass {
             // Give the member that wins this pre-vote time to run for election.
-            if matches!(&self.standing, Standing::Canvassing(own) if own.term < term) {
-                self.give_way(now);
-            } else if matches!(self.standing, Standing::Idle) {
+            if matches!(&self.role, RaftRole::PreCandidate(own) if own.term < term) {
+                self.withdraw(now);
+            } else if matches!(self.role, RaftRole::Follower) {
                 self.not_before = self.not_before.max(now + Micros(lease.duration.0 / 8));
             }
         } else if before != term {
             out.push(ElectorOutput::Journal(ElectionRecord::Promised(term)));
-            self.resign(now, "voted for another lead", out);
-            self.unrest.term_begins(now, served, lease.duration);
-            self.draw_pause();
+            self.step_down(now, "voted for another lead", out);
+            self.backoff.on_term_start(now, served, lease.duration);
+            self.randomize_election_delay();
         }
-        self.warm |= !canvass && self.ballot.last().term == term;
-        let answer = ElectionMessage::Granted { life, nonce, term, canvass, last: self.ballot.last() };
+        self.warm |= !canvass && self.voter_state.last().term == term;
+        let answer =
+            ElectionMessage::Granted { life, nonce, term, pre_vote: canvass, last: self.voter_state.last() };
         self.send(from, answer, out);
     }
 
@@ -210,40 +223,40 @@ impl Elector {
         out: &mut Vec<ElectorOutput>,
     ) {
         // A learner's refusal matters too: it has to vote for this term before it can become a voter.
-        let prepared = matches!(&self.standing, Standing::Reigning(reign)
-            if reign.followers.get(&voter.member).is_some_and(|of| of.life == Some(voter.incarnation)));
+        let prepared = matches!(&self.role, RaftRole::Leader(leadership)
+            if leadership.followers.get(&voter.member).is_some_and(|of| of.incarnation == Some(voter.incarnation)));
         let votes = self.electorate().is_some_and(|known| known.contains(voter));
-        if !promised.is_believed() || !(votes || prepared) {
+        if !promised.is_plausible_report() || !(votes || prepared) {
             return;
         }
-        self.floor = self.floor.max(promised);
-        if let Standing::Canvassing(canvass) = &self.standing
-            && canvass.term.number <= promised.number
+        self.term_floor = self.term_floor.max(promised);
+        if let RaftRole::PreCandidate(pre_vote) = &self.role
+            && pre_vote.term.number <= promised.number
         {
             // That term number is already taken, so start a pre-vote for the next one at once.
-            self.begin_canvass(now, out);
+            self.start_pre_vote(now, out);
             return;
         }
-        let Standing::Reigning(reign) = &self.standing else { return };
-        let term = reign.office.term();
+        let RaftRole::Leader(leadership) = &self.role else { return };
+        let term = leadership.quorum.term();
         if promised == term || promised.number < term.number {
             return;
         }
         // This voter has promised a later term, or the same number, to another candidate, so it can never
         // vote for this term. If this lead still has its majority, a higher term wins the voter back. If not,
         // another member may be leading by now. Of two candidates with the same number, only one continues.
-        let goes_on = (reign.open && now < reign.office.lease_until()) || promised < term;
-        self.resign(now, "a voter has promised another term", out);
+        let goes_on = (leadership.elected && now < leadership.quorum.lease_until()) || promised < term;
+        self.step_down(now, "a voter has promised another term", out);
         if goes_on {
-            self.begin_canvass(now, out);
+            self.start_pre_vote(now, out);
         } else {
-            self.give_way(now);
+            self.withdraw(now);
         }
     }
 
     /// Handles an electorate learned by gossip. If it belongs to a later term and excludes this member, this
     /// member stops running for election and leading.
-    pub(super) fn handle_heard(
+    pub(super) fn handle_gossiped_electorate(
         &mut self,
         now: BootTime,
         term: Term,
@@ -251,26 +264,26 @@ impl Elector {
         out: &mut Vec<ElectorOutput>,
     ) {
         let Some(own) = self.electorate() else { return };
-        let later = term > self.ballot.promised() && electorate.version() > own.version();
-        if later && electorate.is_sound() && !electorate.contains(self.me()) && own.contains(self.me()) {
-            self.left_out_by = Some(electorate.version());
-            self.resign(now, "another electorate has taken over", out);
+        let later = term > self.voter_state.promised() && electorate.version() > own.version();
+        if later && electorate.is_valid() && !electorate.contains(self.me()) && own.contains(self.me()) {
+            self.removed_in_version = Some(electorate.version());
+            self.step_down(now, "another electorate has taken over", out);
         }
     }
 
     /// Makes this member the only voter, at an operator's request.
     pub(super) fn impose(&mut self, now: BootTime, version: u64, term: Term, out: &mut Vec<ElectorOutput>) {
-        self.resign(now, "an operator has replaced the electorate", out);
+        self.step_down(now, "an operator has replaced the electorate", out);
         let known =
-            self.electorate.as_ref().map_or(0, Electorate::version).max(self.left_out_by.unwrap_or(0));
+            self.electorate.as_ref().map_or(0, Electorate::version).max(self.removed_in_version.unwrap_or(0));
         let electorate = Electorate::imposed(self.me(), version.max(known));
-        if term.is_believed() {
-            self.floor = self.floor.max(term);
+        if term.is_plausible_report() {
+            self.term_floor = self.term_floor.max(term);
         }
-        self.left_out_by = None;
+        self.removed_in_version = None;
         // The operator has declared the majority gone, so the brake must not wait for it either.
-        self.lead.count_only_itself();
-        let records = snapshot_records(self.ballot.last(), &electorate, self.lead.snapshot());
+        self.lead.exclude_others_from_brake();
+        let records = snapshot_records(self.voter_state.last(), &electorate, self.lead.snapshot());
         out.extend(records.into_iter().map(ElectorOutput::Journal));
         out.push(ElectorOutput::Note(ElectorNote::Imposed(electorate.clone())));
         self.electorate = Some(electorate);

@@ -1,19 +1,19 @@
 //! The elector: a Raft-like node that votes and, with a majority of the votes, runs the lead of its cluster.
 //!
-//! Every agent has one. It keeps this member's [`Ballot`] and its copy of the lead's records, and runs for
-//! election when its vote is no longer bound to a lead. While it leads, it drives the [`Lead`] built from
+//! Every agent has one. It keeps this member's [`VoterState`] and its copy of the lead's records, and runs
+//! for election when its vote is no longer bound to a lead. While it leads, it drives the [`Lead`] built from
 //! these records, holds back the lead's outputs until a majority of the voters has stored the records before
 //! them, and reconfigures the electorate.
 //!
 //! Contract for the shell: as with the other cores, carry out outputs in order, and have every
 //! [`ElectorOutput::Journal`] on disk before any later output leaves.
 
+mod backoff;
 mod campaign;
-mod copies;
+mod leadership;
+mod reconfigure;
 mod record;
-mod reign;
-mod tend;
-mod unrest;
+mod replication;
 
 use std::collections::BTreeMap;
 
@@ -23,21 +23,21 @@ use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::electorate::{Electorate, Role, Voter};
-use super::voter::Ballot;
+use super::electorate::{Electorate, Voter, VoterRole};
+use super::voter::VoterState;
 use crate::advice::Advice;
 use crate::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
 use crate::lease::LeaseConfig;
 use crate::rules::Rule;
 
-use campaign::Canvass;
-use copies::Incoming;
-pub use record::{ElectionRecord, Entry, PageError, Written, founding};
-use reign::Reign;
-use unrest::Unrest;
+use backoff::ElectionBackoff;
+use campaign::PreVote;
+use leadership::Leadership;
+pub use record::{ElectionRecord, Entry, PageError, RecoveredJournal, founding_journal};
+use replication::IncomingSnapshot;
 
 /// Ratio of a node's lease duration to a voter's.
-const VOTES_PER_LEASE: u64 = 4;
+const VOTER_LEASES_PER_NODE_LEASE: u64 = 4;
 /// A voter that is silent for this many node leases is replaced.
 const LOST_AFTER_LEASES: u64 = 30;
 
@@ -64,7 +64,7 @@ impl ElectorConfig {
     #[must_use]
     pub fn new(lead: LeadConfig, first_nonce: u64, seed: u64) -> Self {
         let lost_after = Micros(lead.lease.duration.0.saturating_mul(LOST_AFTER_LEASES));
-        let part = |whole: Micros| Micros(whole.0 / VOTES_PER_LEASE);
+        let part = |whole: Micros| Micros(whole.0 / VOTER_LEASES_PER_NODE_LEASE);
         let lease = LeaseConfig {
             duration: part(lead.lease.duration),
             margin: part(lead.lease.margin),
@@ -76,9 +76,9 @@ impl ElectorConfig {
 
 /// Returns the lease for which a vote binds. It lasts as long as the lead relies on it, even if the lead is
 /// configured with a longer lease than this member.
-fn binding(config: &ElectorConfig, lead: &Lead) -> LeaseConfig {
-    let recorded = Micros(lead.recorded_lease().0 / VOTES_PER_LEASE);
-    if Rule::LongestVoteCounts.holds() { config.lease.at_least(recorded) } else { config.lease }
+fn vote_lease(config: &ElectorConfig, lead: &Lead) -> LeaseConfig {
+    let recorded = Micros(lead.recorded_lease().0 / VOTER_LEASES_PER_NODE_LEASE);
+    if Rule::LongestVoteCounts.is_enabled() { config.lease.at_least(recorded) } else { config.lease }
 }
 
 /// An input of an elector.
@@ -93,7 +93,7 @@ pub enum ElectorInput {
     },
     /// The electorate that the lead of a term has published by gossip. It is used only to learn that this
     /// member was removed.
-    Heard {
+    GossipedElectorate {
         /// Its term.
         term: Term,
         /// Its electorate.
@@ -140,7 +140,7 @@ pub enum ElectorNote {
     /// A majority has voted for this member.
     Elected(Term),
     /// This member has stepped down, for the given reason.
-    Resigned(Term, &'static str),
+    SteppedDown(Term, &'static str),
     /// The electorate has changed.
     ElectorateChanged {
         /// The new electorate.
@@ -157,37 +157,37 @@ pub enum ElectorNote {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-enum Standing {
-    Idle,
-    Canvassing(Canvass),
+enum RaftRole {
+    Follower,
+    PreCandidate(PreVote),
     /// The leader, or still a candidate until `elected` is set.
-    Reigning(Box<Reign>),
+    Leader(Box<Leadership>),
 }
 
 /// A member's part in the election and in the replication of the lead's records.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Elector {
     config: ElectorConfig,
-    life: Incarnation,
-    ballot: Ballot,
+    incarnation: Incarnation,
+    voter_state: VoterState,
     electorate: Option<Electorate>,
     /// The lead's state, built from the records stored here. It makes decisions only while this member leads.
     lead: Lead,
-    standing: Standing,
+    role: RaftRole,
     /// A candidate must pick a term above this one.
-    floor: Term,
+    term_floor: Term,
     /// This member does not run for election before this time.
     not_before: BootTime,
     /// Random delay before a candidacy; `backoff` lengthens it after short-lived terms.
-    pause: Micros,
-    unrest: Unrest,
-    luck: u64,
-    nonces: u64,
-    incoming: Option<Incoming>,
+    election_delay: Micros,
+    backoff: ElectionBackoff,
+    rng_state: u64,
+    nonce_base: u64,
+    incoming_snapshot: Option<IncomingSnapshot>,
     /// Records of the promised term that arrived before their predecessors.
-    early: BTreeMap<Position, Entry>,
+    out_of_order: BTreeMap<Position, Entry>,
     /// Version of an electorate from which this voter was removed.
-    left_out_by: Option<u64>,
+    removed_in_version: Option<u64>,
     /// True if this life of the process has led, or has followed a lead and held its records. False after a
     /// cold start.
     warm: bool,
@@ -204,28 +204,33 @@ impl Elector {
         fresh: Incarnation,
         now: BootTime,
     ) -> Result<(Self, Vec<ElectorOutput>), PageError> {
-        let written = Written::read(journal)?;
+        let written = RecoveredJournal::read(journal)?;
         let mut out = Vec::new();
-        if written.life.is_none() {
-            out.push(ElectorOutput::Journal(ElectionRecord::Life(fresh)));
+        if written.incarnation.is_none() {
+            out.push(ElectorOutput::Journal(ElectionRecord::Incarnation(fresh)));
         }
         let (seed, first_nonce) = (config.seed, config.first_nonce);
         let lead = Lead::recover(config.lead.clone(), &written.records);
         let elector = Self {
-            life: written.life.unwrap_or(fresh),
-            ballot: Ballot::recovered(written.promised, written.last, now, &binding(&config, &lead)),
+            incarnation: written.incarnation.unwrap_or(fresh),
+            voter_state: VoterState::recovered(
+                written.promised,
+                written.last,
+                now,
+                &vote_lease(&config, &lead),
+            ),
             electorate: written.electorate,
             lead,
-            standing: Standing::Idle,
-            floor: Term::default(),
+            role: RaftRole::Follower,
+            term_floor: Term::default(),
             not_before: now,
-            pause: Micros(0),
-            unrest: Unrest::default(),
-            luck: seed,
-            nonces: first_nonce,
-            incoming: None,
-            early: BTreeMap::new(),
-            left_out_by: None,
+            election_delay: Micros(0),
+            backoff: ElectionBackoff::default(),
+            rng_state: seed,
+            nonce_base: first_nonce,
+            incoming_snapshot: None,
+            out_of_order: BTreeMap::new(),
+            removed_in_version: None,
             warm: false,
             config,
         };
@@ -235,29 +240,31 @@ impl Elector {
     /// Feeds one input. Outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: ElectorInput, out: &mut Vec<ElectorOutput>) {
         // A lead that has just handled an input has also checked its timers, so it needs no tick.
-        let mut looked = false;
+        let mut lead_ticked = false;
         match input {
             ElectorInput::Message { from, message: ControlMessage::Election(message) } => {
                 self.handle_election(now, from, message, out);
-                looked = self.looked_lately(now);
+                lead_ticked = self.lead_ticked_recently(now);
             }
             ElectorInput::Message { from, message } => {
-                looked = true;
+                lead_ticked = true;
                 self.feed_lead(now, vec![LeadInput::Message { from, message }], out);
             }
-            ElectorInput::Heard { term, electorate } => self.handle_heard(now, term, &electorate, out),
+            ElectorInput::GossipedElectorate { term, electorate } => {
+                self.handle_gossiped_electorate(now, term, &electorate, out)
+            }
             ElectorInput::Advice(advice) => {
-                looked = true;
+                lead_ticked = true;
                 self.feed_lead(now, vec![LeadInput::Advice(advice)], out);
             }
             ElectorInput::Clock(wall) => {
-                looked = true;
+                lead_ticked = true;
                 self.feed_lead(now, vec![LeadInput::Clock(wall)], out);
             }
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
             ElectorInput::Tick => {}
         }
-        self.work(now, looked, out);
+        self.tick_role(now, lead_ticked, out);
     }
 
     /// Feeds a batch of inputs. Messages for the lead are handled last, so that it decides once, after all of
@@ -276,7 +283,7 @@ impl Elector {
         }
         if !to_lead.is_empty() {
             self.feed_lead(now, to_lead, out);
-            self.work(now, true, out);
+            self.tick_role(now, true, out);
         }
     }
 
@@ -289,33 +296,33 @@ impl Elector {
     ) {
         use ElectionMessage as M;
         match message {
-            M::Ask { life, nonce, term, last, canvass } => {
-                let ask = campaign::Ask { nonce, term, last, canvass };
-                if self.is_meant(from, life, out) && term.owner == from {
-                    self.handle_ask(now, ask, out);
+            M::Ask { life, nonce, term, last, pre_vote: canvass } => {
+                let ask = campaign::VoteRequest { nonce, term, last, pre_vote: canvass };
+                if self.check_incarnation(from, life, out) && term.owner == from {
+                    self.handle_vote_request(now, ask, out);
                 }
             }
-            M::Granted { life, nonce, term, canvass, last } => {
+            M::Granted { life, nonce, term, pre_vote: canvass, last } => {
                 let voter = Voter { member: from, incarnation: life };
                 if canvass {
-                    self.handle_willing(now, voter, term, out);
+                    self.handle_pre_vote_granted(now, voter, term, out);
                 } else {
-                    self.handle_granted(now, voter, nonce, term, last, out);
+                    self.handle_vote_granted(now, voter, nonce, term, last, out);
                 }
             }
             M::Refused { life, promised } => {
                 self.handle_refused(now, Voter { member: from, incarnation: life }, promised, out);
             }
-            M::Invite => self.send(from, M::Life { life: self.life }, out),
-            M::Life { life } => self.handle_life(now, from, life),
+            M::Invite => self.send(from, M::Life { life: self.incarnation }, out),
+            M::Life { life } => self.handle_incarnation(now, from, life),
             M::Page { life, at, number, pages, bytes } => {
-                if self.is_meant(from, life, out) && at.term.owner == from {
-                    self.handle_page(from, copies::Page { at, number, pages, bytes }, out);
+                if self.check_incarnation(from, life, out) && at.term.owner == from {
+                    self.handle_page(from, replication::Page { at, number, pages, bytes }, out);
                 }
             }
-            M::Taken { life, at, pages } => self.handle_taken(now, from, life, at, pages, out),
+            M::Taken { life, at, pages } => self.handle_page_ack(now, from, life, at, pages, out),
             M::Append { life, at, record } => {
-                if self.is_meant(from, life, out) && at.term.owner == from {
+                if self.check_incarnation(from, life, out) && at.term.owner == from {
                     self.handle_append(from, at, &record, out);
                 }
             }
@@ -325,23 +332,23 @@ impl Elector {
 
     /// Returns `true` if a message is addressed to this incarnation. Otherwise sends the current incarnation
     /// to the sender.
-    fn is_meant(&self, from: MemberId, life: Incarnation, out: &mut Vec<ElectorOutput>) -> bool {
-        if life != self.life {
-            self.send(from, ElectionMessage::Life { life: self.life }, out);
+    fn check_incarnation(&self, from: MemberId, life: Incarnation, out: &mut Vec<ElectorOutput>) -> bool {
+        if life != self.incarnation {
+            self.send(from, ElectionMessage::Life { life: self.incarnation }, out);
         }
-        life == self.life
+        life == self.incarnation
     }
 
     /// Runs the timers of the current role.
-    fn work(&mut self, now: BootTime, looked: bool, out: &mut Vec<ElectorOutput>) {
-        match &self.standing {
-            Standing::Idle => {
-                if self.due().is_some_and(|due| due <= now) {
-                    self.begin_canvass(now, out);
+    fn tick_role(&mut self, now: BootTime, lead_ticked: bool, out: &mut Vec<ElectorOutput>) {
+        match &self.role {
+            RaftRole::Follower => {
+                if self.election_deadline().is_some_and(|due| due <= now) {
+                    self.start_pre_vote(now, out);
                 }
             }
-            Standing::Canvassing(_) => self.go_on_canvassing(now, out),
-            Standing::Reigning(_) => self.reign(now, looked, out),
+            RaftRole::PreCandidate(_) => self.tick_pre_vote(now, out),
+            RaftRole::Leader(_) => self.tick_leadership(now, lead_ticked, out),
         }
     }
 
@@ -350,7 +357,7 @@ impl Elector {
     }
 
     fn me(&self) -> Voter {
-        Voter { member: self.config.lead.id, incarnation: self.life }
+        Voter { member: self.config.lead.id, incarnation: self.incarnation }
     }
 
     fn lease(&self) -> LeaseConfig {
@@ -358,9 +365,9 @@ impl Elector {
     }
 
     /// Returns a pseudo-random duration shorter than `below` (SplitMix64, Steele et al., OOPSLA 2014).
-    fn draw(&mut self, below: Micros) -> Micros {
-        self.luck = self.luck.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.luck;
+    fn random_below(&mut self, below: Micros) -> Micros {
+        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.rng_state;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         Micros((mixed ^ (mixed >> 31)) % below.0.max(1))
@@ -368,9 +375,9 @@ impl Elector {
 
     /// Returns the lead if this member is the elected leader, even if it may not act right now.
     #[must_use]
-    pub fn in_office(&self) -> Option<&Lead> {
-        match &self.standing {
-            Standing::Reigning(reign) if reign.open => Some(&self.lead),
+    pub fn elected_lead(&self) -> Option<&Lead> {
+        match &self.role {
+            RaftRole::Leader(leadership) if leadership.elected => Some(&self.lead),
             _ => None,
         }
     }
@@ -378,8 +385,8 @@ impl Elector {
     /// Returns `true` if this member may act as lead now: its lease is valid and a majority has stored the
     /// term's first snapshot.
     #[must_use]
-    pub fn leads(&self, now: BootTime) -> bool {
-        matches!(&self.standing, Standing::Reigning(reign) if reign.open && reign.may_act(now))
+    pub fn is_leading(&self, now: BootTime) -> bool {
+        matches!(&self.role, RaftRole::Leader(leadership) if leadership.elected && leadership.may_act(now))
     }
 
     /// Returns the lead's state as stored here, regardless of which member leads.
@@ -390,31 +397,31 @@ impl Elector {
 
     /// The incarnation of the journal.
     #[must_use]
-    pub fn life(&self) -> Incarnation {
-        self.life
+    pub fn incarnation(&self) -> Incarnation {
+        self.incarnation
     }
 
     /// The electorate, as known to this member.
     #[must_use]
     pub fn electorate(&self) -> Option<&Electorate> {
-        match &self.standing {
-            Standing::Reigning(reign) => Some(reign.office.electorate()),
+        match &self.role {
+            RaftRole::Leader(leadership) => Some(leadership.quorum.electorate()),
             _ => self.electorate.as_ref(),
         }
     }
 
     /// This member's state as a voter.
     #[must_use]
-    pub fn ballot(&self) -> &Ballot {
-        &self.ballot
+    pub fn voter_state(&self) -> &VoterState {
+        &self.voter_state
     }
 
     /// Returns the members that the election needs connections to: all other voters, and the learners.
     pub fn peers(&self) -> impl Iterator<Item = MemberId> {
         let voters =
             self.electorate().into_iter().flat_map(Electorate::voters).map(|(voter, _)| voter.member);
-        let followers = match &self.standing {
-            Standing::Reigning(reign) => Some(reign.followers.keys().copied()),
+        let followers = match &self.role {
+            RaftRole::Leader(leadership) => Some(leadership.followers.keys().copied()),
             _ => None,
         };
         let votes = self.electorate().is_some_and(|electorate| electorate.contains(self.me()));
@@ -426,43 +433,47 @@ impl Elector {
     /// candidate or leader.
     #[must_use]
     pub fn granted_until(&self, voter: Voter) -> BootTime {
-        match &self.standing {
-            Standing::Reigning(reign) => reign.office.granted_until(voter),
+        match &self.role {
+            RaftRole::Leader(leadership) => leadership.quorum.granted_until(voter),
             _ => BootTime(0),
         }
     }
 
     /// Returns each voter with the sequence number of its last stored record; empty unless this member is
     /// candidate or leader.
-    pub fn stored(&self) -> impl Iterator<Item = (Voter, Role, Option<u64>)> {
-        let reign = match &self.standing {
-            Standing::Reigning(reign) => Some(reign),
+    pub fn replication_progress(&self) -> impl Iterator<Item = (Voter, VoterRole, Option<u64>)> {
+        let leadership = match &self.role {
+            RaftRole::Leader(reign) => Some(reign),
             _ => None,
         };
-        reign.into_iter().flat_map(|reign| {
+        leadership.into_iter().flat_map(|reign| {
             reign
-                .office
+                .quorum
                 .electorate()
                 .voters()
-                .map(|(voter, role)| (voter, role, reign.office.stored_by(voter)))
+                .map(|(voter, role)| (voter, role, reign.quorum.stored_by(voter)))
         })
     }
 
     /// Position of the last record here.
     #[must_use]
     pub fn last(&self) -> Position {
-        self.ballot.last()
+        self.voter_state.last()
     }
 
     /// Returns the current state as a compacted journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<ElectionRecord> {
-        let mut records = vec![ElectionRecord::Life(self.life)];
-        if self.ballot.promised() != Term::default() {
-            records.push(ElectionRecord::Promised(self.ballot.promised()));
+        let mut records = vec![ElectionRecord::Incarnation(self.incarnation)];
+        if self.voter_state.promised() != Term::default() {
+            records.push(ElectionRecord::Promised(self.voter_state.promised()));
         }
         if let Some(electorate) = self.electorate() {
-            records.extend(record::snapshot_records(self.ballot.last(), electorate, self.lead.snapshot()));
+            records.extend(record::snapshot_records(
+                self.voter_state.last(),
+                electorate,
+                self.lead.snapshot(),
+            ));
         }
         records
     }
@@ -471,10 +482,10 @@ impl Elector {
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
         let idle = now + Micros::from_secs(1);
-        let next = match &self.standing {
-            Standing::Idle => self.due().unwrap_or(idle),
-            Standing::Canvassing(canvass) => canvass.next_send.min(canvass.give_up),
-            Standing::Reigning(reign) => reign.next_tick().min(self.lead.next_tick(now)),
+        let next = match &self.role {
+            RaftRole::Follower => self.election_deadline().unwrap_or(idle),
+            RaftRole::PreCandidate(pre_vote) => pre_vote.next_send.min(pre_vote.deadline),
+            RaftRole::Leader(leadership) => leadership.next_tick().min(self.lead.next_tick(now)),
         };
         next.max(now + Micros::from_millis(2))
     }

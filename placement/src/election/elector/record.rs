@@ -22,7 +22,7 @@ pub enum Entry {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum ElectionRecord {
     /// Starts an incarnation of this journal. Always the first record.
-    Life(Incarnation),
+    Incarnation(Incarnation),
     /// The vote was given for this term.
     Promised(Term),
     /// Part of a snapshot.
@@ -42,7 +42,7 @@ pub enum ElectionRecord {
         pages: u32,
     },
     /// This member was elected for a new term. Its current state is the term's first snapshot.
-    Opened(Term),
+    Elected(Term),
     /// The next entry.
     Appended {
         /// The entry's position.
@@ -68,8 +68,8 @@ impl WireMessage for Entry {
 /// Returns the initial journal of a member that founds its cluster's electorate as the only voter. `records`
 /// are those of a previous lead, if there was one.
 #[must_use]
-pub fn founding(voter: Voter, records: Vec<LeadRecord>) -> Vec<ElectionRecord> {
-    let mut journal = vec![ElectionRecord::Life(voter.incarnation)];
+pub fn founding_journal(voter: Voter, records: Vec<LeadRecord>) -> Vec<ElectionRecord> {
+    let mut journal = vec![ElectionRecord::Incarnation(voter.incarnation)];
     journal.extend(snapshot_records(Position::default(), &Electorate::of_one(voter), records));
     journal
 }
@@ -129,7 +129,7 @@ pub(super) fn from_pages(pages: &[Opaque]) -> Result<(Electorate, Vec<LeadRecord
         }
     }
     match electorate {
-        Some(electorate) if electorate.is_sound() => Ok((electorate, records)),
+        Some(electorate) if electorate.is_valid() => Ok((electorate, records)),
         Some(_) => Err(PageError::Electorate("an impossible electorate")),
         None => Err(PageError::Electorate("no electorate")),
     }
@@ -150,9 +150,9 @@ fn next_entry(rest: &mut &[u8]) -> Result<Entry, WireError> {
 
 /// The state recovered from an elector's journal.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Written {
+pub struct RecoveredJournal {
     /// The journal's incarnation; `None` if the journal is empty.
-    pub life: Option<Incarnation>,
+    pub incarnation: Option<Incarnation>,
     /// The latest term voted for.
     pub promised: Term,
     /// The position of the last record.
@@ -163,18 +163,18 @@ pub struct Written {
     pub records: Vec<LeadRecord>,
 }
 
-impl Written {
+impl RecoveredJournal {
     /// Reads a journal. Incomplete snapshots are ignored.
     ///
     /// # Errors
     /// [`PageError`] if an installed snapshot cannot be decoded.
     pub fn read(journal: &[ElectionRecord]) -> Result<Self, PageError> {
-        let mut written = Self::default();
+        let mut recovered = Self::default();
         let mut coming: Option<(Position, Vec<Opaque>)> = None;
         for record in journal {
             match record {
-                ElectionRecord::Life(life) => written.life = Some(*life),
-                ElectionRecord::Promised(term) => written.promised = *term,
+                ElectionRecord::Incarnation(life) => recovered.incarnation = Some(*life),
+                ElectionRecord::Promised(term) => recovered.promised = *term,
                 ElectionRecord::Page { at, number, bytes } => match &mut coming {
                     Some((known, pages)) if known == at && pages.len() == *number as usize => {
                         pages.push(bytes.clone());
@@ -187,24 +187,24 @@ impl Written {
                         |(known, have): &(Position, Vec<_>)| known == at && have.len() == *pages as usize;
                     if let Some((_, pages)) = coming.take().filter(complete) {
                         let (electorate, records) = from_pages(&pages)?;
-                        written.last = *at;
-                        written.electorate = Some(electorate);
-                        written.records = records;
+                        recovered.last = *at;
+                        recovered.electorate = Some(electorate);
+                        recovered.records = records;
                     }
                 }
-                ElectionRecord::Opened(term) => {
-                    written.promised = written.promised.max(*term);
-                    written.last = Position { term: *term, sequence: 0 };
+                ElectionRecord::Elected(term) => {
+                    recovered.promised = recovered.promised.max(*term);
+                    recovered.last = Position { term: *term, sequence: 0 };
                 }
                 ElectionRecord::Appended { at, entry } => {
-                    written.last = *at;
+                    recovered.last = *at;
                     match entry {
-                        Entry::Lead(record) => written.records.push(record.clone()),
-                        Entry::Electorate(electorate) => written.electorate = Some(electorate.clone()),
+                        Entry::Lead(record) => recovered.records.push(record.clone()),
+                        Entry::Electorate(electorate) => recovered.electorate = Some(electorate.clone()),
                     }
                 }
             }
         }
-        Ok(written)
+        Ok(recovered)
     }
 }

@@ -16,24 +16,24 @@ fn spec(partition: PartitionPolicy, on_reconnect: OnReconnect) -> AppSpec {
 }
 
 /// Returns a home with one replica in the east, whose lead has just sent a `Watch`.
-fn in_the_east(partition: PartitionPolicy, on_reconnect: OnReconnect) -> Play {
-    let mut play = Play::new();
+fn in_the_east(partition: PartitionPolicy, on_reconnect: OnReconnect) -> Fixture {
+    let mut play = Fixture::new();
     let asked = play.apply(spec(partition, on_reconnect));
     assert_eq!(offers(&play.bids(&asked, EAST)).len(), 1);
-    play.says(EAST, 1, 1);
+    play.report_ready(EAST, 1, 1);
     play.watched(EAST);
     play
 }
 
-impl Play {
-    fn says(&mut self, lead: MemberId, mandate: u64, attempt: u64) -> Vec<(MemberId, M)> {
+impl Fixture {
+    fn report_ready(&mut self, lead: MemberId, mandate: u64, attempt: u64) -> Vec<(MemberId, M)> {
         let (term, mandate) = (term(self.terms[&lead], lead), MandateId(mandate));
         let token = Token { term, mandate, attempt: Attempt(attempt), ..Token::default() };
         let node = NodeName::new("n").unwrap();
-        let (run, leaving, number) = (RunPhase::Ready, Leaving::No, self.now.0);
+        let (run, leaving, number) = (RunPhase::Ready, DrainOutlook::NotDraining, self.now.0);
         let (replica, uplink) = (replica(0), Default::default());
         let generation = 1;
-        self.hear(
+        self.receive(
             lead,
             M::Accepted { term, mandate, replica, generation, node, token, run, leaving, number, uplink },
         )
@@ -42,14 +42,14 @@ impl Play {
     fn gives_back(&mut self, lead: MemberId, mandate: u64) -> Vec<(MemberId, M)> {
         let term = term(self.terms[&lead], lead);
         let epoch = Epoch { number: 1, owner: HOME };
-        self.hear(lead, M::Returned { term, epoch, mandate: MandateId(mandate), replica: replica(0) })
+        self.receive(lead, M::Returned { term, epoch, mandate: MandateId(mandate), replica: replica(0) })
     }
 
     /// Delivers a lead's `Watch`, and returns the mandates that the answer declares void.
     fn watched(&mut self, lead: MemberId) -> Vec<MandateId> {
         let watch =
             M::Watch { nonce: 7, term: term(self.terms[&lead], lead), allowance: Micros::from_secs(3) };
-        let sent = self.hear(lead, watch);
+        let sent = self.receive(lead, watch);
         let lost = sent.iter().find_map(|(to, message)| match message {
             M::Watched { nonce: 7, lost, .. } if *to == lead => Some(lost.clone()),
             _ => None,
@@ -61,7 +61,7 @@ impl Play {
     fn until_asked(&mut self, span: Micros) -> Vec<(MemberId, M)> {
         let end = self.now + span;
         while self.now < end {
-            let sent = self.waits(Micros::from_millis(250));
+            let sent = self.advance(Micros::from_millis(250));
             if sent.iter().any(|(_, m)| matches!(m, M::BidRequest { .. })) {
                 return sent;
             }
@@ -70,7 +70,7 @@ impl Play {
     }
 
     fn recalled(&mut self, span: Micros) -> Vec<(MemberId, MandateId)> {
-        let sent = self.waits(span);
+        let sent = self.advance(span);
         let recall = |(to, message): &(MemberId, M)| match message {
             M::Recall { mandate, .. } => Some((*to, *mandate)),
             _ => None,
@@ -84,9 +84,9 @@ impl Play {
         let asked = play.until_asked(Micros::from_secs(40));
         assert_eq!(offers(&play.bids(&asked, WEST)), [(WEST, term(1, WEST), MandateId(2))]);
         assert!(play.recalled(Micros::from_secs(1)).is_empty(), "the second is not ready");
-        play.says(WEST, 2, 1);
+        play.report_ready(WEST, 2, 1);
         assert!(play.recalled(Micros::from_secs(1)).is_empty(), "the first is not heard");
-        play.says(EAST, 1, attempt);
+        play.report_ready(EAST, 1, attempt);
         play
     }
 }
@@ -106,7 +106,7 @@ fn home_gives_a_fenced_replica_of_a_silent_cluster_away_only_after_its_count_has
         "not to the silent one"
     );
     // The mandates' holders are still known after a crash.
-    let mut play = Play::on(play.home.snapshot());
+    let mut play = Fixture::from_journal(play.home.snapshot());
     assert_eq!(play.watched(EAST), [MandateId(1)], "the old right is void");
     assert_eq!(play.recalled(Micros::from_secs(1)), [(EAST, MandateId(1))]);
     play.gives_back(EAST, 1);
@@ -120,7 +120,7 @@ fn home_that_answers_in_time_or_has_no_limit_gives_nothing_away() {
         assert!(play.until_asked(Micros::from_secs(10)).is_empty());
         play.watched(EAST);
     }
-    let mut play = Play::placed(1);
+    let mut play = Fixture::placed(1);
     assert!(
         play.until_asked(Micros::from_secs(1_000)).is_empty(),
         "without lostAfter only its return counts"
@@ -134,11 +134,11 @@ fn home_that_answers_in_time_or_has_no_limit_gives_nothing_away() {
 #[test]
 fn home_that_restarts_counts_the_silence_of_clusters_anew() {
     let mut play = in_the_east(PartitionPolicy::Fence, OnReconnect::KeepOriginal);
-    play.waits(Micros::from_secs(19));
+    play.advance(Micros::from_secs(19));
     let (now, journal) = (play.now, play.journal.clone());
     let home = Home::recover(HomeConfig::new(HOME, 1), &journal);
-    let mut play = Play { home, journal, now, ..play };
-    play.sees_clusters();
+    let mut play = Fixture { home, journal, now, ..play };
+    play.feed_clusters();
     assert!(play.until_asked(Micros::from_secs(19)).is_empty(), "it may have answered just before it died");
     assert!(!play.until_asked(Micros::from_secs(20)).is_empty());
 }
@@ -148,7 +148,7 @@ fn home_lets_an_autonomous_replica_run_twice_at_most() {
     let mut play = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
     let asked = play.until_asked(Micros::from_secs(30));
     play.bids(&asked, WEST);
-    play.says(WEST, 2, 1);
+    play.report_ready(WEST, 2, 1);
     play.watched(WEST);
     assert!(play.until_asked(Micros::from_secs(200)).is_empty(), "the west is silent too, and there are two");
 }
@@ -164,10 +164,10 @@ fn home_keeps_the_declared_one_of_two_copies_and_asks_the_other_back_when_that_o
         (LongestRunning, 2, east),
         (BestScore, 1, west),
     ] {
-        let mut play = Play::doubled(rule, attempt);
+        let mut play = Fixture::doubled(rule, attempt);
         assert_eq!(play.recalled(Micros::from_secs(1)), [dropped], "{rule:?}");
         // The decision is journalled, so it holds after a crash.
-        let mut play = Play::on(play.journal.clone());
+        let mut play = Fixture::from_journal(play.journal.clone());
         assert_eq!(play.recalled(Micros::from_secs(1)), [dropped], "{rule:?}");
         play.gives_back(dropped.0, dropped.1.0);
         let (_, app) = play.home.apps().next().unwrap();
@@ -182,7 +182,7 @@ fn home_that_deletes_an_application_waits_for_the_mandates_of_lost_clusters_too(
     let mut play = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
     let asked = play.until_asked(Micros::from_secs(30));
     play.bids(&asked, WEST);
-    play.says(WEST, 2, 1);
+    play.report_ready(WEST, 2, 1);
     play.delete();
     play.gives_back(WEST, 2);
     assert_eq!(play.home.apps().count(), 1, "the east may run it");
@@ -193,7 +193,7 @@ fn home_that_deletes_an_application_waits_for_the_mandates_of_lost_clusters_too(
 
 #[test]
 fn home_told_of_a_limit_of_silence_later_goes_by_it_once_a_copy_knows_of_it() {
-    let mut play = Play::new();
+    let mut play = Fixture::new();
     let mut before = spec(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
     before.services[0].spec.lost_after = None;
     let asked = play.apply(before);
@@ -210,7 +210,7 @@ fn home_told_of_a_limit_of_silence_later_goes_by_it_once_a_copy_knows_of_it() {
 fn home_that_hears_a_cluster_speak_does_not_count_it_as_lost() {
     let mut play = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
     assert!(play.until_asked(Micros::from_secs(19)).is_empty());
-    play.says(EAST, 1, 1);
+    play.report_ready(EAST, 1, 1);
     assert!(play.until_asked(Micros::from_secs(19)).is_empty());
     assert!(!play.until_asked(Micros::from_secs(3)).is_empty());
 }
@@ -221,7 +221,7 @@ fn home_that_wants_a_replica_back_from_a_cluster_does_so_also_after_that_was_los
     let mut out = vec![];
     play.home.drain_cluster(play.now, &cluster(EAST), true, &mut out);
     play.write(out);
-    let asked = play.waits(Micros::from_secs(1));
+    let asked = play.advance(Micros::from_secs(1));
     assert_eq!(recalls(&play.bids(&asked, WEST)), [0]);
     let asked = play.until_asked(Micros::from_secs(30));
     assert_eq!(offers(&play.bids(&asked, WEST)).len(), 1);
@@ -233,10 +233,10 @@ fn home_stops_no_copy_for_one_in_a_cluster_that_is_silent_by_now() {
     let mut play = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepNewest);
     let asked = play.until_asked(Micros::from_secs(40));
     play.bids(&asked, WEST);
-    play.says(WEST, 2, 1);
+    play.report_ready(WEST, 2, 1);
     let heard = [EAST, WEST].map(|lead| facts(cluster(lead), term(1, lead), lead == EAST));
     play.feed(HomeInput::Clusters(heard.to_vec()));
-    play.says(EAST, 1, 1);
+    play.report_ready(EAST, 1, 1);
     assert!(play.recalled(Micros::from_secs(1)).is_empty(), "the newest may be gone");
     play.now = play.now + LIMIT;
     play.watched(EAST);
@@ -263,7 +263,7 @@ fn home_snapshot_stands_for_its_records_through_loss_and_reconciliation_in_any_o
         mandate: MandateId(id),
         pick: Some(Pick { generation: 2, stop_first: true }),
     };
-    let mut play = Play::new();
+    let mut play = Fixture::new();
     play.apply(app(1, 100));
     let begin = play.home.snapshot();
     for story in [

@@ -2,7 +2,7 @@
 
 use super::*;
 
-impl Play {
+impl Fixture {
     /// Starts a plan and returns its id and the bid requests sent.
     fn plans(&mut self, spec: AppSpec) -> (u64, Vec<(MemberId, M)>) {
         let mut out = vec![];
@@ -29,7 +29,7 @@ fn demanded(asked: &[(MemberId, M)]) -> Vec<(MemberId, Vec<u32>)> {
 
 #[test]
 fn home_planning_an_application_writes_nothing_down() {
-    let mut play = Play::new();
+    let mut play = Fixture::new();
     let before = play.home.snapshot();
     let (request, asked) = play.plans(app(2, 100));
     assert_eq!(demanded(&asked), [(EAST, vec![0, 1]), (WEST, vec![0, 1])]);
@@ -44,7 +44,7 @@ fn home_planning_an_application_writes_nothing_down() {
 
 #[test]
 fn home_planning_what_runs_asks_for_places_only_for_what_needs_one() {
-    let mut play = Play::placed(2);
+    let mut play = Fixture::placed(2);
     assert_eq!([play.holder(0), play.holder(1)], [EAST, WEST]);
     let (request, asked) = play.plans(app(2, 100));
     assert_eq!(demanded(&asked), [], "nothing would change");

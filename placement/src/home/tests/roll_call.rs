@@ -1,6 +1,6 @@
 //! Tests of the roll call: homes whose journal and keepers lack a mandate.
 
-use codeco_protocol::messages::CopyAnswer;
+use codeco_protocol::messages::BackupAnswer;
 use codeco_protocol::token::ORIGIN;
 use codeco_protocol::wire::{self, Opaque};
 
@@ -10,27 +10,27 @@ const KEEPER: MemberId = MemberId(7);
 
 /// Returns a home restored from a backup with both clusters and no application. Its keeper has `spec`,
 /// without any mandate.
-fn restored(spec: AppSpec) -> Play {
-    let mut before = Play::new();
+fn restored(spec: AppSpec) -> Fixture {
+    let mut before = Fixture::new();
     let mut out = vec![];
     before.home.apply(before.now, WallTime(ORIGIN.0 + 100_000_000), spec, &mut out).unwrap();
     before.write(out);
     let records = Opaque(wire::encode(&AppRecords(before.journal)).unwrap());
     let founded = [EAST, WEST].map(|lead| HomeRecord::Founded { cluster: cluster(lead), founded: true });
-    let mut play = Play::on(founded.into());
+    let mut play = Fixture::from_journal(founded.into());
     play.terms.remove(&WEST);
-    play.sees_clusters();
-    let message = M::CopyIs { app: AppUid(1), answer: CopyAnswer::Kept(records) };
-    play.feed(HomeInput::Copy { from: KEEPER, message });
+    play.feed_clusters();
+    let message = M::CopyIs { app: AppUid(1), answer: BackupAnswer::Stored(records) };
+    play.feed(HomeInput::Backup { from: KEEPER, message });
     play
 }
 
-impl Play {
+impl Fixture {
     /// Returns `true` if a mandate is offered within `seconds`, while the leads in `bidding` answer all
     /// requests.
     fn offers_within(&mut self, seconds: u64, bidding: &[MemberId]) -> bool {
         (0..seconds * 10).any(|_| {
-            let mut sent = self.waits(Micros::from_millis(100));
+            let mut sent = self.advance(Micros::from_millis(100));
             sent.retain(|(lead, _)| bidding.contains(lead));
             !offers(&[self.bids(&sent, EAST), sent].concat()).is_empty()
         })
@@ -43,7 +43,7 @@ impl Play {
     /// Makes the west reachable and returns the next bid requests.
     fn west_is_back(&mut self) -> Vec<(MemberId, M)> {
         self.terms.insert(WEST, 1);
-        [self.sees_clusters(), self.waits(Micros::from_secs(1))].concat()
+        [self.feed_clusters(), self.advance(Micros::from_secs(1))].concat()
     }
 }
 
@@ -54,7 +54,7 @@ fn restored_home_learns_a_mandate_that_its_keeper_lacks_from_a_cluster_that_is_l
     assert!(play.waiting().contains("waits up to 30.0 s for cluster west"), "{}", play.waiting());
     let asked = play.west_is_back();
     let epoch = play.home.apps[&AppUid(1)].epoch;
-    play.hear(WEST, M::Holds { term: term(1, WEST), epoch, mandate: MandateId(1), replica: replica(0) });
+    play.receive(WEST, M::Holds { term: term(1, WEST), epoch, mandate: MandateId(1), replica: replica(0) });
     assert!(offers(&play.bids(&asked, EAST)).iter().all(|(lead, ..)| *lead == WEST));
     assert_eq!(play.holder(0), WEST);
 }
@@ -91,5 +91,5 @@ fn restored_home_asks_once_beyond_its_sample_and_its_selectors_and_has_nobody_ma
     });
     assert_eq!(named.collect::<Vec<_>>(), [(EAST, MilliCpu(0)), (WEST, MilliCpu(0))]);
     play.bids(&asked, EAST);
-    assert_eq!(play.waits(Micros::from_secs(1)).len(), 1, "a sample will do while it finds no place");
+    assert_eq!(play.advance(Micros::from_secs(1)).len(), 1, "a sample will do while it finds no place");
 }

@@ -4,7 +4,7 @@ use super::*;
 
 const LIMIT: Micros = Micros::from_secs(20);
 
-impl Play {
+impl Harness {
     /// A fenced replica on the first node, whose home may be silent for [`LIMIT`].
     fn bounded() -> Self {
         let mut play = Self::with_nodes();
@@ -12,7 +12,7 @@ impl Play {
         if let M::Offer { spec, .. } = &mut offer {
             spec.lost_after = Some(LIMIT);
         }
-        let sent = play.hear(HOME, offer);
+        let sent = play.receive(HOME, offer);
         assert!(
             !sent.iter().any(|(_, m)| matches!(m, M::Reserve { .. })),
             "the home has not answered: {sent:?}"
@@ -24,14 +24,14 @@ impl Play {
             _ => None,
         });
         let token = token.expect("placed once the home has answered");
-        play.hear(N1, M::Reserved { replica: self::replica(), token });
-        play.hear(N1, M::Committed { replica: self::replica(), token });
+        play.receive(N1, M::Reserved { replica: self::replica(), token });
+        play.receive(N1, M::Committed { replica: self::replica(), token });
         play
     }
 
     fn answered(&mut self, nonce: u64, lost: Vec<(ReplicaId, MandateId)>) -> Vec<(MemberId, M)> {
         let term = self.lead.term();
-        let mut sent = self.hear(HOME, M::Watched { nonce, term, lost });
+        let mut sent = self.receive(HOME, M::Watched { nonce, term, lost });
         sent.extend(self.feed(LeadInput::Tick));
         sent
     }
@@ -63,20 +63,20 @@ fn closes(sent: &[(MemberId, M)]) -> bool {
 
 #[test]
 fn lead_stops_a_fenced_replica_when_its_home_has_been_silent_for_its_limit_and_not_before() {
-    let mut play = Play::bounded();
+    let mut play = Harness::bounded();
     let token = play.token();
     let held = play.held(token);
-    let sent = play.passes(Micros(LIMIT.0 - 1_000_000), N1, &held);
+    let sent = play.advance(Micros(LIMIT.0 - 1_000_000), N1, &held);
     assert!(!closes(&sent), "it may still run");
-    assert!(closes(&play.passes(Micros::from_secs(2), N1, &held)), "the limit is over");
-    let sent = play.asks(N1, 900, play.held(token));
+    assert!(closes(&play.advance(Micros::from_secs(2), N1, &held)), "the limit is over");
+    let sent = play.request_lease(N1, 900, play.held(token));
     let revoked = sent.iter().any(|(_, m)| match m {
         M::LeaseGrant { revoke, .. } => revoke.iter().any(|(_, revoked)| *revoked == token),
         _ => false,
     });
     assert!(revoked, "no lease covers it: {sent:?}");
     let free = size(1_000);
-    play.hear(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free });
+    play.receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free });
     let sent = play.later(Micros::from_secs(1));
     assert!(!sent.iter().any(|(_, m)| matches!(m, M::Reserve { .. })), "not placed again: {sent:?}");
     let nonce = watch(&sent).expect("the home is asked for as long as it takes");
@@ -86,38 +86,38 @@ fn lead_stops_a_fenced_replica_when_its_home_has_been_silent_for_its_limit_and_n
 
 #[test]
 fn lead_whose_home_has_given_a_mandate_away_gives_it_back_and_places_nothing() {
-    let mut play = Play::bounded();
+    let mut play = Harness::bounded();
     let token = play.token();
     let nonce = watch(&play.later(Micros::from_secs(1))).unwrap();
     let sent = play.answered(nonce, vec![(replica(), MandateId(1))]);
     assert!(closes(&sent), "{sent:?}");
     let free = size(1_000);
-    let sent = play.hear(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free });
+    let sent = play.receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free });
     assert!(sent.iter().any(|(to, m)| *to == HOME && matches!(m, M::Returned { .. })), "{sent:?}");
 }
 
 #[test]
 fn lead_new_in_office_grants_nothing_for_a_bounded_replica_before_its_home_has_answered() {
-    let mut play = Play::bounded();
+    let mut play = Harness::bounded();
     let token = play.token();
-    let mut play = Play { now: play.now, ..Play::on(std::mem::take(&mut play.journal)) };
+    let mut play = Harness { now: play.now, ..Harness::from_journal(std::mem::take(&mut play.journal)) };
     let spec = play.lead.mandates().next().unwrap().1.spec.clone();
     let brief = play.held(token).remove(0);
-    play.reports(N1, 900, vec![Held { brief, spec }]);
+    play.reports(N1, 900, vec![HeldReplica { brief, spec }]);
     let granted = |sent: &[(MemberId, M)]| sent.iter().any(|(_, m)| matches!(m, M::LeaseGrant { .. }));
-    assert!(!granted(&play.asks(N1, 900, play.held(token))), "the home is being asked");
+    assert!(!granted(&play.request_lease(N1, 900, play.held(token))), "the home is being asked");
     let sent = play.later(Micros::from_secs(1));
     assert!(closes(&sent), "never heard is not heard just now: {sent:?}");
 }
 
 #[test]
 fn lead_keeps_an_autonomous_replica_however_long_its_home_is_silent() {
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     let mut offer = play.offer(1, 1, PartitionPolicy::Autonomous);
     if let M::Offer { spec, .. } = &mut offer {
         spec.lost_after = Some(LIMIT);
     }
-    let sent = play.hear(HOME, offer);
+    let sent = play.receive(HOME, offer);
     assert!(sent.iter().any(|(_, m)| matches!(m, M::Reserve { .. })), "{sent:?}");
     assert!(!closes(&play.later(Micros::from_secs(1_000))));
 }

@@ -5,7 +5,7 @@ use codeco_protocol::workload::ContainerSpec;
 
 use super::*;
 
-fn job(play: &Play, generation: u64, schedule: Option<&str>) -> M {
+fn job(play: &Harness, generation: u64, schedule: Option<&str>) -> M {
     let mut offer = play.offer(1, generation, PartitionPolicy::Autonomous);
     if let M::Offer { spec, .. } = &mut offer {
         spec.restart = RestartPolicy::OnFailure;
@@ -22,34 +22,37 @@ fn job(play: &Play, generation: u64, schedule: Option<&str>) -> M {
     offer
 }
 
-fn finishes(play: &mut Play, (node, token): (NodeId, Token)) {
-    play.hear(node, M::Reserved { replica: replica(), token });
-    play.hear(node, M::Committed { replica: replica(), token });
-    play.hear(node, M::Status { replica: replica(), token, run: RunPhase::Finished, told: Told::default() });
+fn finishes(play: &mut Harness, (node, token): (NodeId, Token)) {
+    play.receive(node, M::Reserved { replica: replica(), token });
+    play.receive(node, M::Committed { replica: replica(), token });
+    play.receive(
+        node,
+        M::Status { replica: replica(), token, run: RunPhase::Finished, order: ReportOrder::default() },
+    );
 }
 
 #[test]
 fn finished_job_is_placed_by_no_lead_after_its_node_is_lost_until_it_is_changed() {
-    let mut play = Play::with_nodes();
-    let first = reserve(&play.hear(HOME, job(&play, 1, None))).unwrap();
+    let mut play = Harness::with_nodes();
+    let first = reserve(&play.receive(HOME, job(&play, 1, None))).unwrap();
     finishes(&mut play, first);
-    assert_eq!(reserve(&play.passes(Micros::from_secs(30), N2, &[])), None);
-    let mut play = Play::on(play.lead.snapshot());
+    assert_eq!(reserve(&play.advance(Micros::from_secs(30), N2, &[])), None);
+    let mut play = Harness::from_journal(play.lead.snapshot());
     play.reports(N2, 800, vec![]);
-    let sent = play.passes(Micros::from_secs(30), N2, &[]);
+    let sent = play.advance(Micros::from_secs(30), N2, &[]);
     assert!(
         reserve(&sent).is_none() && any(&sent, |m| matches!(m, M::Accepted { run: RunPhase::Finished, .. })),
         "{sent:?}"
     );
-    assert_eq!(reserve(&play.hear(HOME, job(&play, 2, None))).unwrap().0, N2);
+    assert_eq!(reserve(&play.receive(HOME, job(&play, 2, None))).unwrap().0, N2);
 }
 
 #[test]
 fn scheduled_job_runs_at_its_times_and_once_for_all_that_it_has_missed() {
-    let mut play = Play::with_nodes();
-    let minute = |play: &mut Play, minute: u64| play.feed(LeadInput::Clock(WallTime(minute * 60_000)));
+    let mut play = Harness::with_nodes();
+    let minute = |play: &mut Harness, minute: u64| play.feed(LeadInput::Clock(WallTime(minute * 60_000)));
     minute(&mut play, 61);
-    assert_eq!(reserve(&play.hear(HOME, job(&play, 1, Some("@hourly")))), None);
+    assert_eq!(reserve(&play.receive(HOME, job(&play, 1, Some("@hourly")))), None);
     assert_eq!(reserve(&minute(&mut play, 119)), None);
     let (node, token) = reserve(&minute(&mut play, 120)).unwrap();
     finishes(&mut play, (node, token));
@@ -62,15 +65,15 @@ fn scheduled_job_runs_at_its_times_and_once_for_all_that_it_has_missed() {
 
 #[test]
 fn copy_that_stands_in_for_a_lost_one_keeps_its_version_until_the_home_allows_the_change() {
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     let (node, token) = play.placed(PartitionPolicy::Autonomous);
     play.closed(node, token, ClosedReason::Stopped);
     let mut newer = play.offer(1, 2, PartitionPolicy::Autonomous);
     if let M::Offer { replace, .. } = &mut newer {
-        *replace = Replace::Keep;
+        *replace = ReplacePolicy::Keep;
     }
-    play.hear(HOME, newer);
+    play.receive(HOME, newer);
     let p = play.stage().placement().unwrap();
-    let sent = play.hear(p.node, M::Reserved { replica: replica(), token: p.token });
+    let sent = play.receive(p.node, M::Reserved { replica: replica(), token: p.token });
     assert!(any(&sent, |m| matches!(m, M::Commit { spec, .. } if spec.generation == 1)), "{sent:?}");
 }

@@ -5,7 +5,7 @@ use codeco_protocol::taints::{Taint, TaintEffect, Toleration};
 
 use super::*;
 
-fn told(play: &mut Play, node: NodeId, change: impl FnOnce(&mut NodeFacts)) -> Vec<(MemberId, M)> {
+fn send_facts(play: &mut Harness, node: NodeId, change: impl FnOnce(&mut NodeFacts)) -> Vec<(MemberId, M)> {
     let mut facts = facts(node, 900);
     change(&mut facts);
     play.nonce += 1;
@@ -15,22 +15,22 @@ fn told(play: &mut Play, node: NodeId, change: impl FnOnce(&mut NodeFacts)) -> V
         incarnation: facts.incarnation,
         facts: Some(facts),
         held: vec![],
-        told: Told::default(),
+        order: ReportOrder::default(),
     };
-    play.hear(node, message)
+    play.receive(node, message)
 }
 
 fn status(run: RunPhase, token: Token) -> M {
-    M::Status { replica: replica(), token, run, told: Told::default() }
+    M::Status { replica: replica(), token, run, order: ReportOrder::default() }
 }
 
 #[test]
 fn lead_keeps_off_tainted_nodes_what_does_not_tolerate_them_and_off_full_ones_everything() {
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     let gpu = Taint { key: "gpu".into(), value: String::new(), effect: TaintEffect::NoSchedule };
-    told(&mut play, N1, |facts| facts.taints = vec![gpu]);
+    send_facts(&mut play, N1, |facts| facts.taints = vec![gpu]);
     let offer = play.offer(1, 1, PartitionPolicy::Autonomous);
-    let (node, token) = reserve(&play.hear(HOME, offer.clone())).unwrap();
+    let (node, token) = reserve(&play.receive(HOME, offer.clone())).unwrap();
     assert_eq!(node, N2, "the other one has more room");
     play.closed(node, token, ClosedReason::NoRoom("cpu".into()));
 
@@ -43,7 +43,7 @@ fn lead_keeps_off_tainted_nodes_what_does_not_tolerate_them_and_off_full_ones_ev
     let mandate = MandateId(2);
     let tolerant =
         M::Offer { term, epoch, mandate, replica, spec, node_selector, context, replace, replaces, rules };
-    let (node, token) = reserve(&play.hear(HOME, tolerant.clone())).unwrap();
+    let (node, token) = reserve(&play.receive(HOME, tolerant.clone())).unwrap();
     assert_eq!(node, N1);
 
     play.closed(node, token, ClosedReason::NoRoom("cpu".into()));
@@ -51,35 +51,35 @@ fn lead_keeps_off_tainted_nodes_what_does_not_tolerate_them_and_off_full_ones_ev
         facts.capacity.extended.insert(PODS.into(), 110);
         facts.free.extended.insert(PODS.into(), 0);
     };
-    told(&mut play, N1, full);
-    told(&mut play, N2, full);
+    send_facts(&mut play, N1, full);
+    send_facts(&mut play, N2, full);
     assert_eq!(reserve(&play.feed(LeadInput::Tick)), None, "no node takes one more");
 }
 
 #[test]
 fn copy_that_somebody_else_ends_is_followed_by_one_elsewhere_before_it_is_gone() {
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     let (node, first) = play.placed(PartitionPolicy::Autonomous);
-    play.hear(node, status(RunPhase::Ready, first));
-    let sent = play.hear(node, status(RunPhase::Leaving, first));
+    play.receive(node, status(RunPhase::Ready, first));
+    let sent = play.receive(node, status(RunPhase::Leaving, first));
     let (next, second) = reserve(&sent).expect("at once");
     assert_ne!(next, node);
-    play.hear(next, M::Reserved { replica: replica(), token: second });
-    play.hear(next, M::Committed { replica: replica(), token: second });
+    play.receive(next, M::Reserved { replica: replica(), token: second });
+    play.receive(next, M::Committed { replica: replica(), token: second });
     // The old copy ends by itself.
     play.closed(node, first, ClosedReason::Rejected("evicted".into()));
     assert!(matches!(play.stage(), Stage::Held(p) if p.token == second));
 
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     let (node, first) = play.placed(PartitionPolicy::Fence);
-    play.hear(node, status(RunPhase::Ready, first));
-    assert_eq!(reserve(&play.hear(node, status(RunPhase::Leaving, first))), None, "two must never run");
+    play.receive(node, status(RunPhase::Ready, first));
+    assert_eq!(reserve(&play.receive(node, status(RunPhase::Leaving, first))), None, "two must never run");
     assert!(reserve(&play.closed(node, first, ClosedReason::Rejected("evicted".into()))).is_some());
 }
 
 #[test]
 fn copy_that_every_node_rejects_is_tried_ever_more_rarely_and_then_handed_back() {
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     let (mut node, mut token) = play.placed(PartitionPolicy::Autonomous);
     let is_back = |sent: &[(MemberId, M)]| any(sent, |message| matches!(message, M::Declined { .. }));
     let mut pauses = Vec::new();
@@ -90,16 +90,16 @@ fn copy_that_every_node_rejects_is_tried_ever_more_rarely_and_then_handed_back()
             play.now = play.now + Micros::from_millis(500);
             assert!(play.now.since(before) < Micros::from_secs(60), "{pauses:?}");
             sent = play.feed(LeadInput::Tick);
-            sent.extend(play.asks(N1, 1_000, vec![]));
-            sent.extend(play.asks(N2, 800, vec![]));
+            sent.extend(play.request_lease(N1, 1_000, vec![]));
+            sent.extend(play.request_lease(N2, 800, vec![]));
             sent.extend(play.offered(1, 1, PartitionPolicy::Autonomous));
         }
         if is_back(&sent) {
             break;
         }
         (node, token) = reserve(&sent).unwrap();
-        play.hear(node, M::Reserved { replica: replica(), token });
-        play.hear(node, M::Committed { replica: replica(), token });
+        play.receive(node, M::Reserved { replica: replica(), token });
+        play.receive(node, M::Committed { replica: replica(), token });
         pauses.push(play.now.since(before).0 / 1_000_000);
     }
     assert_eq!(pauses[0], 0, "one node says nothing of the next");
@@ -111,10 +111,10 @@ fn copy_that_one_node_rejects_waits_a_moment_for_room_on_others_and_then_asks_it
     // Returns the node it is finally placed on, and after how many seconds. With `selector`, it needs labels
     // that only the first node has.
     let placed_again = |others_full_for: u64, selector: bool| {
-        let mut play = Play::with_nodes();
+        let mut play = Harness::with_nodes();
         let labels = if selector { vec![("disk".to_owned(), "fast".to_owned())] } else { vec![] };
-        told(&mut play, N1, |facts| facts.labels.clone_from(&labels));
-        let offer = |play: &Play| {
+        send_facts(&mut play, N1, |facts| facts.labels.clone_from(&labels));
+        let offer = |play: &Harness| {
             let mut offer = play.offer(1, 1, PartitionPolicy::Autonomous);
             if let M::Offer { node_selector, .. } = &mut offer {
                 node_selector.clone_from(&labels);
@@ -122,11 +122,11 @@ fn copy_that_one_node_rejects_waits_a_moment_for_room_on_others_and_then_asks_it
             offer
         };
         let first = offer(&play);
-        let (node, token) = reserve(&play.hear(HOME, first)).unwrap();
+        let (node, token) = reserve(&play.receive(HOME, first)).unwrap();
         assert_eq!(node, N1);
-        play.hear(N1, M::Reserved { replica: replica(), token });
-        play.hear(N1, M::Committed { replica: replica(), token });
-        play.asks(N2, 0, vec![]);
+        play.receive(N1, M::Reserved { replica: replica(), token });
+        play.receive(N1, M::Committed { replica: replica(), token });
+        play.request_lease(N2, 0, vec![]);
         let began = play.now;
         let mut sent = play.closed(N1, token, ClosedReason::Rejected("OutOfcpu".into()));
         loop {
@@ -137,11 +137,11 @@ fn copy_that_one_node_rejects_waits_a_moment_for_room_on_others_and_then_asks_it
             assert!(!any(&sent, |m| matches!(m, M::Declined { .. })), "it has a place here");
             assert!(seconds < 60, "{:?}", play.stage());
             play.now = play.now + Micros::from_secs(1);
-            sent = told(&mut play, N1, |facts| facts.labels.clone_from(&labels));
+            sent = send_facts(&mut play, N1, |facts| facts.labels.clone_from(&labels));
             let free = if seconds < others_full_for { 0 } else { 800 };
-            sent.extend(play.asks(N2, free, vec![]));
+            sent.extend(play.request_lease(N2, free, vec![]));
             let repeated = offer(&play);
-            sent.extend(play.hear(HOME, repeated));
+            sent.extend(play.receive(HOME, repeated));
             sent.extend(play.feed(LeadInput::Tick));
         }
     };
@@ -158,12 +158,12 @@ fn node_is_found_by_either_name_of_its_architecture() {
         [("amd64", "x86_64", true), ("aarch64", "arm64", true), ("amd64", "arm64", false)]
     {
         let label = |value: &str| vec![("kubernetes.io/arch".to_owned(), value.to_owned())];
-        let mut play = Play::with_nodes();
-        told(&mut play, N2, |facts| facts.labels = label(has));
+        let mut play = Harness::with_nodes();
+        send_facts(&mut play, N2, |facts| facts.labels = label(has));
         let mut offer = play.offer(1, 1, PartitionPolicy::Autonomous);
         if let M::Offer { node_selector, .. } = &mut offer {
             *node_selector = label(wanted);
         }
-        assert_eq!(reserve(&play.hear(HOME, offer)).map(|(node, _)| node), fits.then_some(N2), "{wanted}");
+        assert_eq!(reserve(&play.receive(HOME, offer)).map(|(node, _)| node), fits.then_some(N2), "{wanted}");
     }
 }

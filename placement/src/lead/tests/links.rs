@@ -4,7 +4,7 @@ use codeco_protocol::units::BitsPerSecond;
 use codeco_protocol::workload::ChannelSpec;
 use proptest::prelude::*;
 
-use super::super::constraints::{Occupant, Wanted};
+use super::super::constraints::{NodeRequest, Occupant};
 use super::super::links::usage;
 use super::*;
 
@@ -24,7 +24,7 @@ fn channel(from: &str, to: &str, bandwidth: u64) -> ChannelSpec {
 }
 
 /// The offer of a replica whose channel to another cluster wants `uplink`.
-fn offer(play: &Play, index: u32, generation: u64, uplink: u64) -> M {
+fn offer(play: &Harness, index: u32, generation: u64, uplink: u64) -> M {
     let M::Offer { term, epoch, mandate, spec, node_selector, context, replaces, .. } =
         play.offer(1 + u64::from(index), generation, PartitionPolicy::Autonomous)
     else {
@@ -32,7 +32,7 @@ fn offer(play: &Play, index: u32, generation: u64, uplink: u64) -> M {
     };
     let context = AppContext { channels: vec![channel("s", "t", 60)], ..context };
     let rules = PlaceRules { uplink: BitsPerSecond(uplink), ..Default::default() };
-    let (replica, replace) = (ReplicaId { index, ..replica() }, Replace::StopFirst);
+    let (replica, replace) = (ReplicaId { index, ..replica() }, ReplacePolicy::StopFirst);
     M::Offer { term, epoch, mandate, replica, spec, node_selector, context, replace, replaces, rules }
 }
 
@@ -45,39 +45,39 @@ fn granted(sent: &[(MemberId, M)]) -> Option<BitsPerSecond> {
 
 #[test]
 fn a_copy_about_to_be_replaced_takes_part_in_what_its_replica_is_granted_of_the_uplink() {
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     play.lead.config.uplink = Some(BitsPerSecond(1_000));
     for member in play.lead.members.values_mut() {
         member.facts.as_mut().unwrap().traits.link = Some(LINK);
     }
-    let place = |play: &mut Play, index, generation, uplink| {
+    let place = |play: &mut Harness, index, generation, uplink| {
         let replica = ReplicaId { index, ..replica() };
         let offer = offer(play, index, generation, uplink);
-        let (node, token) = reserve(&play.hear(HOME, offer)).expect("reserves");
-        play.hear(node, M::Reserved { replica: replica.clone(), token });
-        play.hear(node, M::Committed { replica: replica.clone(), token });
-        let ready = M::Status { replica, token, run: RunPhase::Ready, told: Told::default() };
+        let (node, token) = reserve(&play.receive(HOME, offer)).expect("reserves");
+        play.receive(node, M::Reserved { replica: replica.clone(), token });
+        play.receive(node, M::Committed { replica: replica.clone(), token });
+        let ready = M::Status { replica, token, run: RunPhase::Ready, order: ReportOrder::default() };
         (node, token, ready)
     };
     let (node, token, ready) = place(&mut play, 0, 1, 0);
     assert_eq!(node, N1);
-    play.hear(N1, ready);
+    play.receive(N1, ready);
     let (node, new, ready) = place(&mut play, 0, 2, 0);
     assert_eq!(node, N2, "beside the old one, which serves until this one is ready");
     assert_eq!(place(&mut play, 1, 1, 60).0, N1);
 
     let more = offer(&play, 0, 2, 60);
     assert_eq!(
-        granted(&play.hear(HOME, more.clone())),
+        granted(&play.receive(HOME, more.clone())),
         Some(BitsPerSecond(0)),
         "120 of 100 on the link of n1"
     );
     assert_eq!(play.lead.overbooked_links(), Vec::<String>::new());
 
     // The old copy ends, which frees its reservation.
-    play.hear(N2, ready);
-    play.hear(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free: size(900) });
-    assert_eq!(granted(&play.hear(HOME, more)), Some(BitsPerSecond(60)), "{new:?}");
+    play.receive(N2, ready);
+    play.receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free: size(900) });
+    assert_eq!(granted(&play.receive(HOME, more)), Some(BitsPerSecond(60)), "{new:?}");
     assert_eq!(play.lead.overbooked_links(), Vec::<String>::new());
 }
 
@@ -88,7 +88,7 @@ proptest! {
         service in 0_usize..3,
         capacities in proptest::array::uniform3(0_u64..300),
     ) {
-        let mut play = Play::new();
+        let mut play = Harness::new();
         for (node, capacity) in (1..4).map(MemberId).zip(capacities) {
             play.joins(node, 1_000);
             let facts = play.lead.members.get_mut(&node).unwrap().facts.as_mut();
@@ -111,18 +111,18 @@ proptest! {
         };
         let placed = placed.into_iter().map(|(service, node, n)| copy(service, MemberId(node), n == 0));
         let all: Vec<_> = placed.collect();
-        let wanted = Wanted { ports: None,
+        let wanted = NodeRequest { ports: None,
             replica: &replicas[service],
             context: &context,
             rules: &rules,
             selector: &[],
             resources: &spec.resources,
             refused: &BTreeSet::new(),
-            given: &[],
-            beside: false,
-            once: false,
+            tentative: &[],
+            overlaps: false,
+            fenced: false,
             generation: None,
-            rooms: None,
+            free_by_node: None,
         };
         let (links, before) = (play.lead.links(&wanted, &all).unwrap(), usage(all.iter()));
         for node in (1..4).map(MemberId) {
@@ -132,8 +132,8 @@ proptest! {
             let capacity = |at: &NodeId| BitsPerSecond(capacities[usize::try_from(at.0).unwrap() - 1]);
             let first = after.keys().find(|&at| grows(at) && after[at] > capacity(at));
             let first = first.map(|at| format!("link of n{}", at.0));
-            let found = match play.lead.link_obstacle(node, &links) {
-                Some(codeco_protocol::messages::Obstacle::Link { link, .. }) => Some(link),
+            let found = match play.lead.link_filter(node, &links) {
+                Some(codeco_protocol::messages::FilterReason::Link { link, .. }) => Some(link),
                 _ => None,
             };
             prop_assert_eq!(found, first, "on {:?}", node);

@@ -1,7 +1,7 @@
 //! Tests of preemption: copies of lower classes make room for a replica that fits nowhere.
 
 use codeco_protocol::demands::Priority;
-use codeco_protocol::messages::{Demand, Leaving};
+use codeco_protocol::messages::{Demand, DrainOutlook};
 
 use super::*;
 
@@ -10,36 +10,36 @@ fn other() -> ReplicaId {
 }
 
 /// A home requests a bid for a replica. Returns `true` if there is room.
-fn has_room(play: &mut Play, class: Priority, wanted: u64) -> bool {
+fn has_room(play: &mut Harness, class: Priority, wanted: u64) -> bool {
     let M::Offer { context, .. } = play.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
     let mut context = AppContext { uid: AppUid(2), ..context };
     context.demands.priority = class;
     let (resources, rules) = (size(wanted), Default::default());
     let demand = Demand { replica: other(), resources, node_selector: vec![], rules, once: false };
-    let sent = play.hear(HOME, M::BidRequest { request: 1, context, demands: vec![demand] });
+    let sent = play.receive(HOME, M::BidRequest { request: 1, context, demands: vec![demand] });
     any(&sent, |m| matches!(m, M::Bid { lines, .. } if lines[0].answer.is_ok()))
 }
 
 /// Sets up a node filled by one copy, and another replica that has long been requesting that room.
-fn full(class: Priority, wanted: u64) -> (Play, Token) {
-    let mut play = Play::new();
+fn full(class: Priority, wanted: u64) -> (Harness, Token) {
+    let mut play = Harness::new();
     play.joins(N1, 100);
     let (_, token) = play.placed(PartitionPolicy::Autonomous);
-    let mut looks = 0;
+    let mut searches = 0;
     for _ in 0..40 {
         play.now = play.now + Micros::from_secs(1);
-        play.asks(N1, 0, vec![brief(token)]);
+        play.request_lease(N1, 0, vec![brief(token)]);
         assert!(!has_room(&mut play, class, wanted));
-        if play.lead.asks_for_room(play.now) {
+        if play.lead.needs_room(play.now) {
             assert_eq!(play.lead.preemptions(play.now, &[other()]), [], "moves are tried first");
-            play.lead.room_is_looked_for(play.now);
-            looks += 1;
+            play.lead.on_room_search(play.now);
+            searches += 1;
         }
-        if looks == 2 {
+        if searches == 2 {
             break;
         }
     }
-    assert_eq!(looks, 2);
+    assert_eq!(searches, 2);
     (play, token)
 }
 
@@ -50,7 +50,10 @@ fn copy_of_a_lower_class_gives_way_once_its_home_says_so_and_lets_the_other_pass
     assert!(matches!(&copies[..], [copy] if copy.token == token), "{copies:?}");
     play.lead.preempt(play.now, &copies, &mut vec![]);
     let sent = play.feed(LeadInput::Tick);
-    assert!(any(&sent, |m| matches!(m, M::Accepted { leaving: Leaving::Away, .. })), "{sent:?}");
+    assert!(
+        any(&sent, |m| matches!(m, M::Accepted { leaving: DrainOutlook::MustLeaveCluster, .. })),
+        "{sent:?}"
+    );
     assert!(!any(&sent, |m| matches!(m, M::Close { .. })), "its home has not been asked");
     assert!(play.lead.preemptions(play.now, &[other()]).is_empty(), "nobody else need give way");
 
@@ -59,8 +62,8 @@ fn copy_of_a_lower_class_gives_way_once_its_home_says_so_and_lets_the_other_pass
     // The victim fits nowhere else here, so its home may look for another cluster at once.
     let sent = play.closed(N1, token, ClosedReason::Stopped);
     assert!(any(&sent, |m| matches!(m, M::Declined { .. })), "{sent:?}");
-    let finds_room = |play: &mut Play| {
-        play.asks(N1, 100, vec![]);
+    let finds_room = |play: &mut Harness| {
+        play.request_lease(N1, 100, vec![]);
         [Priority::BestEffort, Priority::Silver, Priority::Gold].map(|class| has_room(play, class, 80))
     };
     assert_eq!(finds_room(&mut play), [false, false, true], "it was made for gold");
@@ -80,12 +83,15 @@ fn copy_that_moves_elsewhere_to_give_way_leaves_its_room_to_whom_it_is_meant_for
     play.joins(N2, 100);
     play.lead.preempt(play.now, &copies, &mut vec![]);
     let (_, next) = reserve(&play.feed(LeadInput::Tick)).expect("goes where there is room");
-    play.hear(N2, M::Reserved { replica: replica(), token: next });
-    play.hear(N2, M::Committed { replica: replica(), token: next });
-    play.hear(N2, M::Status { replica: replica(), token: next, run: RunPhase::Ready, told: Told::default() });
+    play.receive(N2, M::Reserved { replica: replica(), token: next });
+    play.receive(N2, M::Committed { replica: replica(), token: next });
+    play.receive(
+        N2,
+        M::Status { replica: replica(), token: next, run: RunPhase::Ready, order: ReportOrder::default() },
+    );
     play.closed(N1, token, ClosedReason::Stopped);
-    play.asks(N1, 100, vec![]);
-    play.asks(N2, 0, vec![brief(next)]);
+    play.request_lease(N1, 100, vec![]);
+    play.request_lease(N2, 0, vec![brief(next)]);
     assert!(!has_room(&mut play, Priority::Silver, 80) && has_room(&mut play, Priority::Gold, 80));
 }
 
@@ -97,13 +103,13 @@ fn copy_that_is_refused_elsewhere_is_still_in_the_way_and_nobody_stops_beside_it
     play.lead.preempt(play.now, &copies, &mut vec![]);
     let (node, next) = reserve(&play.feed(LeadInput::Tick)).expect("goes where there is room");
     assert_eq!(node, N2);
-    play.hear(N2, M::Reserved { replica: replica(), token: next });
-    play.hear(N2, M::Committed { replica: replica(), token: next });
-    assert!(!play.lead.all_may_give_way(play.now, N1), "it has not left before the next one serves");
+    play.receive(N2, M::Reserved { replica: replica(), token: next });
+    play.receive(N2, M::Committed { replica: replica(), token: next });
+    assert!(!play.lead.all_victims_may_stop(play.now, N1), "it has not left before the next one serves");
     play.closed(N2, next, ClosedReason::Rejected("OutOfcpu".into()));
     play.feed(LeadInput::Tick);
     assert!(matches!(play.stage(), Stage::Held(p) if p.token == token), "{:?}", play.stage());
-    assert!(play.lead.leaving(&replica()), "somebody still needs its room");
+    assert!(play.lead.must_leave_node(&replica()), "somebody still needs its room");
 }
 
 #[test]
@@ -121,9 +127,9 @@ fn copy_whose_room_nobody_takes_in_time_stays() {
     play.lead.preempt(play.now, &copies, &mut vec![]);
     for _ in 0..25 {
         play.now = play.now + Micros::from_secs(1);
-        play.asks(N1, 0, vec![brief(token)]);
+        play.request_lease(N1, 0, vec![brief(token)]);
     }
     let sent = play.offered(1, 1, PartitionPolicy::Autonomous);
-    assert!(any(&sent, |m| matches!(m, M::Accepted { leaving: Leaving::No, .. })), "{sent:?}");
+    assert!(any(&sent, |m| matches!(m, M::Accepted { leaving: DrainOutlook::NotDraining, .. })), "{sent:?}");
     assert!(matches!(play.stage(), Stage::Held(p) if p.token == token));
 }

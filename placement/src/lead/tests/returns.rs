@@ -4,18 +4,18 @@ use codeco_protocol::token::Attempt;
 
 use super::*;
 
-fn copy(token: Token) -> Held {
-    Held { brief: brief(token), spec: spec(1, PartitionPolicy::Autonomous) }
+fn copy(token: Token) -> HeldReplica {
+    HeldReplica { brief: brief(token), spec: spec(1, PartitionPolicy::Autonomous) }
 }
 
-impl Play {
+impl Harness {
     /// A node requests its lease with its copy, and sends a full report if asked. Returns the tokens it must
     /// stop.
     fn comes_back(&mut self, node: NodeId, free: u64, held: Token) -> Vec<Token> {
-        let mut sent = self.asks(node, free, vec![brief(held)]);
+        let mut sent = self.request_lease(node, free, vec![brief(held)]);
         if any(&sent, |m| matches!(m, M::Fence { .. })) {
             self.reports(node, free, vec![copy(held)]);
-            sent = self.asks(node, free, vec![brief(held)]);
+            sent = self.request_lease(node, free, vec![brief(held)]);
         }
         let revoked = sent.into_iter().filter_map(|(_, message)| match message {
             M::LeaseGrant { revoke, .. } => Some(revoke.into_iter().map(|(_, token)| token)),
@@ -35,11 +35,11 @@ impl Play {
 #[test]
 fn lead_of_two_copies_whose_nodes_were_lost_keeps_the_one_placed_last_whichever_comes_back_first() {
     for earlier_first in [true, false] {
-        let mut play = Play::with_nodes();
+        let mut play = Harness::with_nodes();
         let (_, earlier) = play.placed(PartitionPolicy::Autonomous);
-        let (_, later) = reserve(&play.passes(Micros::from_secs(4), N2, &[])).expect("N1 was waited out");
-        play.hear(N2, M::Reserved { replica: replica(), token: later });
-        play.hear(N2, M::Committed { replica: replica(), token: later });
+        let (_, later) = reserve(&play.advance(Micros::from_secs(4), N2, &[])).expect("N1 was waited out");
+        play.receive(N2, M::Reserved { replica: replica(), token: later });
+        play.receive(N2, M::Committed { replica: replica(), token: later });
         play.now = play.now + Micros::from_secs(4);
         play.feed(LeadInput::Tick);
         assert!(!play.stage().may_run(), "both are silent");
@@ -56,12 +56,12 @@ fn lead_of_two_copies_whose_nodes_were_lost_keeps_the_one_placed_last_whichever_
 
 #[test]
 fn lead_that_takes_office_keeps_the_copy_placed_last_whichever_it_hears_of_first() {
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     let (_, earlier) = play.placed(PartitionPolicy::Autonomous);
     let later = Token { attempt: Attempt(earlier.attempt.0 + 1), ..earlier };
     let left = LeadRecord::Owed { node: N2, replica: replica(), token: later };
     for known in [vec![], vec![left]] {
-        let mut next = Play::on([play.journal.clone(), known].concat());
+        let mut next = Harness::from_journal([play.journal.clone(), known].concat());
         next.comes_back(N1, 1_000, earlier);
         next.comes_back(N2, 800, later);
         assert!(next.lead.is_ready());
@@ -72,28 +72,28 @@ fn lead_that_takes_office_keeps_the_copy_placed_last_whichever_it_hears_of_first
 
 #[test]
 fn lead_that_takes_office_again_waits_out_a_node_that_was_lost_before_and_then_decides() {
-    let mut play = Play::with_nodes();
-    play.passes(Micros::from_secs(4), N2, &[]);
-    play.hear(N2, M::Stale { highest: play.lead.term().next_for(N2) });
+    let mut play = Harness::with_nodes();
+    play.advance(Micros::from_secs(4), N2, &[]);
+    play.receive(N2, M::Stale { highest: play.lead.term().next_for(N2) });
     play.reports(N2, 800, vec![]);
     assert!(!play.lead.is_ready(), "another lead may have heard of it");
-    play.passes(Micros::from_secs(4), N2, &[]);
+    play.advance(Micros::from_secs(4), N2, &[]);
     assert!(play.lead.is_ready());
 }
 
 #[test]
 fn lead_whose_home_is_silent_keeps_what_fits_nowhere_until_its_node_is_back() {
-    let mut play = Play::with_nodes();
+    let mut play = Harness::with_nodes();
     let mut offer = play.offer(1, 1, PartitionPolicy::Fence);
     if let M::Offer { spec, .. } = &mut offer {
         spec.resources = size(900);
     }
-    let (node, token) = reserve(&play.hear(HOME, offer)).unwrap();
-    play.hear(node, M::Reserved { replica: replica(), token });
-    play.hear(node, M::Committed { replica: replica(), token });
-    let sent = play.passes(Micros::from_secs(30), N2, &[]);
+    let (node, token) = reserve(&play.receive(HOME, offer)).unwrap();
+    play.receive(node, M::Reserved { replica: replica(), token });
+    play.receive(node, M::Committed { replica: replica(), token });
+    let sent = play.advance(Micros::from_secs(30), N2, &[]);
     assert!(!any(&sent, |m| matches!(m, M::Declined { .. })), "nobody would hear that");
-    play.asks(node, 1_000, vec![]);
+    play.request_lease(node, 1_000, vec![]);
     play.now = play.now + Micros::from_secs(1);
-    assert_eq!(reserve(&play.asks(node, 1_000, vec![])).map(|(node, _)| node), Some(node));
+    assert_eq!(reserve(&play.request_lease(node, 1_000, vec![])).map(|(node, _)| node), Some(node));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::fields::Unique;
+use super::fields::UniqueNames;
 use super::placement::{check_placement, read_placement};
 use super::pod::read_pod;
 use super::{Fields, Node, foreign, quoted};
@@ -37,7 +37,7 @@ pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
         metadata: Metadata::default(),
         spec: AppSpec::default(),
     };
-    if foreign::note(node) {
+    if foreign::report_if_foreign(node) {
         return empty;
     }
     let Some(fields) = node.object() else { return empty };
@@ -46,7 +46,7 @@ pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
     if !constant(&fields, "kind", KIND) || !known_version {
         return empty;
     }
-    fields.only(&["apiVersion", "kind", "metadata", "spec"], &["status"], &[]);
+    fields.reject_unknown(&["apiVersion", "kind", "metadata", "spec"], &["status"], &[]);
     let metadata = fields.require("metadata", "an object with a name");
     let metadata = metadata.and_then(|node| node.object()).map(|fields| read_metadata(&fields));
     let spec = fields.require("spec", "an object with the services").and_then(|node| node.object());
@@ -64,9 +64,9 @@ fn constant(fields: &Fields<'_>, key: &str, value: &str) -> bool {
 }
 
 fn read_metadata(fields: &Fields<'_>) -> Metadata {
-    fields.only(&["name", "namespace", "labels", "annotations"], &METADATA_OF_SERVER, &[]);
+    fields.reject_unknown(&["name", "namespace", "labels", "annotations"], &METADATA_OF_SERVER, &[]);
     let name = fields.require("name", "the name of the application").and_then(|node| node.name());
-    let namespace = fields.filled("namespace").and_then(|node| node.name());
+    let namespace = fields.non_empty("namespace").and_then(|node| node.name());
     Metadata {
         name: name.unwrap_or_default(),
         namespace: namespace.unwrap_or_else(|| NAMESPACE_DEFAULT.to_owned()),
@@ -87,13 +87,13 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         "codecoapp-msspec",
         "placement",
     ];
-    fields.only(&known, &[], &[REPLICAS_PLACE, ("name", "did you mean \"appName\"?")]);
+    fields.reject_unknown(&known, &[], &[REPLICAS_PLACE, ("name", "did you mean \"appName\"?")]);
     let spec = AppSpec {
-        app_name: fields.filled("appName").and_then(|node| node.name()),
+        app_name: fields.non_empty("appName").and_then(|node| node.name()),
         qos_class: fields.choice("qosClass"),
         security_class: fields.choice("securityClass"),
         compliance_class: fields.choice("complianceClass"),
-        app_energy_limit: fields.filled("appEnergyLimit").and_then(|node| read_percent(&node)),
+        app_energy_limit: fields.non_empty("appEnergyLimit").and_then(|node| read_percent(&node)),
         app_failure_tolerance: fields.choice("appFailureTolerance"),
         performance_profile: fields.choice("performanceProfile"),
         services: read_services(fields),
@@ -122,15 +122,15 @@ fn read_services(fields: &Fields<'_>) -> Vec<ServiceSpec> {
     if list.value.as_array().is_some_and(Vec::is_empty) {
         list.report.add(&list.path, "an empty list", "at least one service", None);
     }
-    let mut names = Unique::default();
+    let mut names = UniqueNames::default();
     list.list(SERVICES_MAX).iter().map(|node| read_service(node, &mut names)).collect()
 }
 
-fn read_service(node: &Node<'_>, names: &mut Unique) -> ServiceSpec {
+fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
     let Some(fields) = node.object() else { return ServiceSpec::default() };
     // Fields of an earlier CRD version; accepted and ignored.
     let earlier = ["nwbandwidth", "nwlatency"];
-    fields.only(&["serviceName", "podspec", "serviceChannels"], &earlier, &[REPLICAS_PLACE]);
+    fields.reject_unknown(&["serviceName", "podspec", "serviceChannels"], &earlier, &[REPLICAS_PLACE]);
     let service_name = fields.require("serviceName", "the name of the service").and_then(|n| n.name());
     if let Some(name) = &service_name {
         names.check(&fields, "serviceName", name, "service of this application");
@@ -138,7 +138,7 @@ fn read_service(node: &Node<'_>, names: &mut Unique) -> ServiceSpec {
     let pod_spec = fields.require("podspec", "a pod spec with at least one container").map(|n| read_pod(&n));
     let channels =
         fields.get("serviceChannels").map(|n| n.list(CHANNELS_PER_SERVICE_MAX)).unwrap_or_default();
-    let mut channel_names = Unique::default();
+    let mut channel_names = UniqueNames::default();
     ServiceSpec {
         service_name: service_name.unwrap_or_default(),
         pod_spec: pod_spec.unwrap_or_default(),
@@ -146,12 +146,16 @@ fn read_service(node: &Node<'_>, names: &mut Unique) -> ServiceSpec {
     }
 }
 
-fn read_channel(node: &Node<'_>, names: &mut Unique) -> Channel {
+fn read_channel(node: &Node<'_>, names: &mut UniqueNames) -> Channel {
     let Some(fields) = node.object() else { return Channel::default() };
     // The published operator's samples contain this misspelling, which has no effect there.
     let slip = ["chanelName"];
-    fields.only(&["channelName", "serviceClass", "otherService", "advancedChannelSettings"], &slip, &[]);
-    let channel_name = fields.filled("channelName").or_else(|| fields.filled("chanelName"));
+    fields.reject_unknown(
+        &["channelName", "serviceClass", "otherService", "advancedChannelSettings"],
+        &slip,
+        &[],
+    );
+    let channel_name = fields.non_empty("channelName").or_else(|| fields.non_empty("chanelName"));
     let channel_name = channel_name.and_then(|node| read_channel_name(&node));
     if let Some(name) = &channel_name {
         names.check(&fields, "channelName", name, "channel of this service");
@@ -178,20 +182,20 @@ fn read_channel_name(node: &Node<'_>) -> Option<String> {
 }
 
 fn read_other(fields: &Fields<'_>) -> OtherService {
-    fields.only(&["appName", "serviceName", "port"], &[], &[]);
+    fields.reject_unknown(&["appName", "serviceName", "port"], &[], &[]);
     let name = fields.require("serviceName", "the name of the receiving service").and_then(|n| n.name());
     // Go programs write zero for an unset port.
     let port =
         fields.get("port").and_then(|node| node.integer(0, u64::from(u16::MAX))).filter(|port| *port > 0);
     OtherService {
-        app_name: fields.filled("appName").and_then(|node| node.name()),
+        app_name: fields.non_empty("appName").and_then(|node| node.name()),
         service_name: name.unwrap_or_default(),
         port: port.and_then(|port| u16::try_from(port).ok()),
     }
 }
 
 fn read_settings(fields: &Fields<'_>) -> ChannelSettings {
-    fields.only(&["minBandwidth", "bandwidth", "maxDelay", "frameSize", "sendInterval"], &[], &[]);
+    fields.reject_unknown(&["minBandwidth", "bandwidth", "maxDelay", "frameSize", "sendInterval"], &[], &[]);
     let settings = ChannelSettings {
         min_bandwidth: fields.quantity::<BitsPerSecond>("minBandwidth"),
         bandwidth: fields.quantity::<BitsPerSecond>("bandwidth"),

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::{Choice, Node, Quantity, Segment, nearest, quoted};
 
-/// The fields of one object. Missing, `null` and (where [`Fields::filled`] is used) empty count as unset.
+/// The fields of one object. Missing, `null` and (where [`Fields::non_empty`] is used) empty count as unset.
 pub(crate) struct Fields<'a> {
     object: &'a Map<String, Value>,
     pub(crate) node: Node<'a>,
@@ -19,7 +19,7 @@ impl<'a> Fields<'a> {
 
     /// Reports every field that is not in `known`. `elsewhere` maps misplaced field names to a hint about
     /// their right place.
-    pub(crate) fn only(&self, known: &[&str], ignored: &[&str], elsewhere: &[(&str, &str)]) {
+    pub(crate) fn reject_unknown(&self, known: &[&str], ignored: &[&str], elsewhere: &[(&str, &str)]) {
         for (key, value) in self.object {
             if self.node.report.is_full() {
                 return;
@@ -49,7 +49,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Like [`Fields::get`], but an empty string counts as unset: existing manifests use it for classes.
-    pub(crate) fn filled(&self, key: &str) -> Option<Node<'a>> {
+    pub(crate) fn non_empty(&self, key: &str) -> Option<Node<'a>> {
         self.get(key).filter(|node| node.value.as_str() != Some(""))
     }
 
@@ -67,11 +67,11 @@ impl<'a> Fields<'a> {
     }
 
     pub(crate) fn choice<C: Choice>(&self, key: &str) -> Option<C> {
-        self.filled(key).and_then(|node| node.choice())
+        self.non_empty(key).and_then(|node| node.choice())
     }
 
     pub(crate) fn quantity<Q: Quantity>(&self, key: &str) -> Option<String> {
-        self.filled(key).and_then(|node| node.quantity::<Q>())
+        self.non_empty(key).and_then(|node| node.quantity::<Q>())
     }
 
     /// Every field, in order of the keys.
@@ -88,9 +88,9 @@ impl<'a> Fields<'a> {
 
 /// Reports duplicate names.
 #[derive(Default)]
-pub(crate) struct Unique(BTreeSet<String>);
+pub(crate) struct UniqueNames(BTreeSet<String>);
 
-impl Unique {
+impl UniqueNames {
     pub(crate) fn check(&mut self, fields: &Fields<'_>, key: &str, name: &str, what: &str) {
         if !self.0.insert(name.to_owned()) {
             let (path, report) = (fields.node.path.key(key), fields.node.report);

@@ -9,7 +9,7 @@ use crate::api::manifest::KIND;
 const GUIDE: &str = "docs/manifests.md shows how";
 
 /// Reports a document written for another tool. Returns `false` if the format is not recognised.
-pub(super) fn note(node: &Node<'_>) -> bool {
+pub(super) fn report_if_foreign(node: &Node<'_>) -> bool {
     let Some((found, way_on)) = recognise(node.value) else { return false };
     let path = if node.value["kind"].is_string() { node.path.key("kind") } else { node.path.clone() };
     node.report.add(&path, found, KIND, Some(format!("{way_on}; {GUIDE}")));

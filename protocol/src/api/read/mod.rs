@@ -4,10 +4,10 @@
 pub(super) mod app;
 mod fields;
 mod foreign;
-pub(super) mod known;
 mod path;
 pub(super) mod placement;
 pub(super) mod pod;
+pub(super) mod pod_fields;
 pub(super) mod probe;
 
 use std::cell::RefCell;
@@ -210,11 +210,11 @@ impl<'a> Node<'a> {
 
     /// Reads a value of the enumeration `C`.
     pub(super) fn choice<C: Choice>(&self) -> Option<C> {
-        self.word(C::WORDS).and_then(C::from_word)
+        self.one_of(C::NAMES).and_then(C::from_name)
     }
 
     /// Reads a string that must be one of `words`.
-    pub(super) fn word(&self, words: &[&'static str]) -> Option<&'static str> {
+    pub(super) fn one_of(&self, words: &[&'static str]) -> Option<&'static str> {
         let word = words.iter().copied().find(|word| self.value == word);
         if word.is_none() {
             let near = self.value.as_str().and_then(|text| nearest(text, words));

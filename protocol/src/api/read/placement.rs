@@ -36,17 +36,17 @@ const RULES: [&str; 14] = [
 
 pub(crate) fn read_placement(fields: &Fields<'_>) -> Placement {
     let known: Vec<&str> = ["services", "adoptAfter"].into_iter().chain(RULES).collect();
-    fields.only(&known, &[], &[]);
+    fields.reject_unknown(&known, &[], &[]);
     let mut services = BTreeMap::new();
     if let Some(list) = fields.get("services").and_then(|node| node.object()) {
         for (name, node) in list.each() {
             if let Some(own) = node.object() {
-                own.only(&RULES, &[], &[]);
+                own.reject_unknown(&RULES, &[], &[]);
                 services.insert(name.clone(), read_rules(&own));
             }
         }
     }
-    let adopt_after = fields.filled("adoptAfter").and_then(|node| read_lost_after(&node));
+    let adopt_after = fields.non_empty("adoptAfter").and_then(|node| read_lost_after(&node));
     Placement { all: read_rules(fields), services, adopt_after }
 }
 
@@ -60,14 +60,14 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         replicas: replicas.and_then(|n| u32::try_from(n).ok()),
         each,
         values: fields.get("values").and_then(|node| read_values(&node)),
-        schedule: fields.filled("schedule").and_then(|node| read_schedule(&node)),
+        schedule: fields.non_empty("schedule").and_then(|node| read_schedule(&node)),
         min_ready: fields.quantity::<Micros>("minReady"),
         cluster_selector: read_selector(fields, "clusterSelector"),
         node_selector: read_selector(fields, "nodeSelector"),
         residency: fields.get("residency").map(|node| read_residency(&node)),
         spread: fields.get("spread").and_then(|node| read_spread(&node)),
         partition_policy: fields.choice("partitionPolicy"),
-        lost_after: fields.filled("lostAfter").and_then(|node| read_lost_after(&node)),
+        lost_after: fields.non_empty("lostAfter").and_then(|node| read_lost_after(&node)),
         on_reconnect: fields.choice("onReconnect"),
         cold_start: fields.choice("coldStart"),
         disruption_budget: fields.get("disruptionBudget").and_then(|node| read_budget(&node)),
@@ -131,7 +131,7 @@ fn read_residency(node: &Node<'_>) -> Vec<String> {
 
 fn read_spread(node: &Node<'_>) -> Option<Spread> {
     let fields = node.object()?;
-    fields.only(&["maxPerNode", "maxPerCluster", "maxPerZone"], &[], &[]);
+    fields.reject_unknown(&["maxPerNode", "maxPerCluster", "maxPerZone"], &[], &[]);
     let most = |key| {
         let number = fields.get(key).and_then(|n| n.integer(1, u64::from(REPLICAS_PER_SERVICE_MAX)));
         number.and_then(|n| u32::try_from(n).ok())
@@ -145,7 +145,7 @@ fn read_spread(node: &Node<'_>) -> Option<Spread> {
 
 fn read_budget(node: &Node<'_>) -> Option<DisruptionBudget> {
     let fields = node.object()?;
-    fields.only(&["maxUnavailable"], &[], &[]);
+    fields.reject_unknown(&["maxUnavailable"], &[], &[]);
     let most = fields.get("maxUnavailable").and_then(|n| n.integer(0, u64::from(REPLICAS_PER_SERVICE_MAX)));
     Some(DisruptionBudget { max_unavailable: most.and_then(|n| u32::try_from(n).ok()) })
 }

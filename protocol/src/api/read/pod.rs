@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::fields::Unique;
-use super::known::{self, slips};
+use super::fields::UniqueNames;
 use super::placement::read_selector;
+use super::pod_fields::{self, report_misspellings};
 use super::probe::read_probe;
 use super::{Fields, Node, nearest, quoted};
 use crate::api::pod::{
@@ -31,10 +31,10 @@ const STRAIGHT_QUOTES: &str = "these quotes are a word processor's: write \" ins
 
 pub(crate) fn read_pod(node: &Node<'_>) -> PodSpec {
     let mut typed = node.value.clone();
-    known::as_kubectl_reads(&mut typed);
+    pod_fields::coerce_yaml_1_1(&mut typed);
     let node = Node { value: &typed, path: node.path.clone(), report: node.report };
     let Some(fields) = node.object() else { return PodSpec::default() };
-    slips(&fields, known::POD);
+    report_misspellings(&fields, pod_fields::POD);
     check_user(&fields);
     let grace = fields.get("terminationGracePeriodSeconds").and_then(|n| n.integer(0, GRACE_SECONDS_MAX));
     let volumes = fields.get("volumes").map(|n| n.list(CONTAINER_ITEMS_MAX)).unwrap_or_default();
@@ -45,7 +45,7 @@ pub(crate) fn read_pod(node: &Node<'_>) -> PodSpec {
         termination_grace_period_seconds: grace,
         // Each volume must be an object, or `has_state` could not classify it.
         volumes: volumes.iter().filter(|n| n.object().is_some()).map(|n| n.value.clone()).collect(),
-        scheduler_name: fields.filled("schedulerName").and_then(|n| n.text()),
+        scheduler_name: fields.non_empty("schedulerName").and_then(|n| n.text()),
         other: fields.rest(&POD),
     }
 }
@@ -57,31 +57,31 @@ fn read_containers(fields: &Fields<'_>) -> Vec<Container> {
     if list.value.as_array().is_some_and(Vec::is_empty) {
         list.report.add(&list.path, "an empty list", "at least one container", None);
     }
-    let mut names = Unique::default();
+    let mut names = UniqueNames::default();
     list.list(CONTAINERS_MAX).iter().map(|node| read_container(node, &mut names)).collect()
 }
 
-fn read_container(node: &Node<'_>, names: &mut Unique) -> Container {
+fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> Container {
     let Some(fields) = node.object() else { return Container::default() };
-    slips(&fields, known::CONTAINER);
+    report_misspellings(&fields, pod_fields::CONTAINER);
     check_user(&fields);
     for kind in ProbeKind::ALL {
         read_probe(&fields, kind);
     }
-    if let Some(policy) = fields.filled("imagePullPolicy") {
-        policy.word(&["Always", "IfNotPresent", "Never"]);
+    if let Some(policy) = fields.non_empty("imagePullPolicy") {
+        policy.one_of(&["Always", "IfNotPresent", "Never"]);
     }
     let name = fields.require("name", "the name of the container").and_then(|n| n.name());
     if let Some(name) = &name {
         names.check(&fields, "name", name, "container of this pod");
     }
-    let image = fields.filled("image").and_then(|n| read_image(&n));
+    let image = fields.non_empty("image").and_then(|n| read_image(&n));
     let command = texts(&fields, "command");
     if let Some(program) = command.first().filter(|program| program.starts_with(TYPOGRAPHIC_QUOTES)) {
         let hint = Some(STRAIGHT_QUOTES.to_owned());
         node.report.add(&node.path.key("command").index(0), quoted(program), "the name of a program", hint);
     }
-    if fields.filled("image").is_none() && fields.get("command").is_none() {
+    if fields.non_empty("image").is_none() && fields.get("command").is_none() {
         node.report.add(&node.path, "neither image nor command", "at least one of them", None);
     }
     let ports = fields.get("ports").map(|n| n.list(CONTAINER_ITEMS_MAX)).unwrap_or_default();
@@ -92,7 +92,7 @@ fn read_container(node: &Node<'_>, names: &mut Unique) -> Container {
         command,
         args: texts(&fields, "args"),
         env: read_env(&fields),
-        working_dir: fields.filled("workingDir").and_then(|n| n.text()),
+        working_dir: fields.non_empty("workingDir").and_then(|n| n.text()),
         resources: resources.map(|f| read_resources(&f)).unwrap_or_default(),
         ports: ports.iter().map(read_port).collect(),
         other: fields.rest(&CONTAINER),
@@ -117,7 +117,7 @@ fn read_image(node: &Node<'_>) -> Option<String> {
 /// Validates the user fields, where a typo would make the container run as root.
 fn check_user(fields: &Fields<'_>) {
     let Some(context) = fields.get("securityContext").and_then(|node| node.object()) else { return };
-    slips(&context, known::USER);
+    report_misspellings(&context, pod_fields::USER);
     for id in ["runAsUser", "runAsGroup"].into_iter().filter_map(|key| context.get(key)) {
         id.integer(0, i32::MAX as u64);
     }
@@ -137,7 +137,7 @@ fn read_env(fields: &Fields<'_>) -> Vec<EnvVar> {
 }
 
 fn read_variable(fields: &Fields<'_>) -> EnvVar {
-    slips(fields, known::VARIABLE);
+    report_misspellings(fields, pod_fields::VARIABLE);
     let name = fields.require("name", "the name of the variable").and_then(|node| {
         let name = node.text()?;
         if name.is_empty() || name.contains('=') {
@@ -159,24 +159,24 @@ fn read_variable(fields: &Fields<'_>) -> EnvVar {
         name: name.unwrap_or_default(),
         value: fields.text("value"),
         value_from: value_from.map(|node| node.value.clone()),
-        other: fields.rest(known::VARIABLE),
+        other: fields.rest(pod_fields::VARIABLE),
     }
 }
 
 fn read_port(node: &Node<'_>) -> ContainerPort {
     let Some(fields) = node.object() else { return ContainerPort::default() };
-    slips(&fields, known::PORT);
+    report_misspellings(&fields, pod_fields::PORT);
     let port =
         fields.require("containerPort", "a port number").and_then(|n| n.integer(1, u64::from(u16::MAX)));
     ContainerPort {
         container_port: port.and_then(|p| u16::try_from(p).ok()).unwrap_or_default(),
-        name: fields.filled("name").and_then(|n| n.text()),
+        name: fields.non_empty("name").and_then(|n| n.text()),
         other: fields.rest(&["containerPort", "name"]),
     }
 }
 
 fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
-    slips(fields, known::RESOURCES);
+    report_misspellings(fields, pod_fields::RESOURCES);
     for (name, node) in fields.each().filter(|(name, _)| matches!(name.as_str(), "cpu" | "memory")) {
         let hint = Some(format!("{name} belongs into requests, or into limits"));
         node.report.add(&node.path, "an unknown field", "requests or limits", hint);
@@ -188,7 +188,7 @@ fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
     };
     for (name, request) in &demands.requests {
         let Some(limit) = demands.limits.get(name) else { continue };
-        if above(name, request, limit) {
+        if exceeds_limit(name, request, limit) {
             let path = fields.node.path.key("requests").key(name);
             let expected = format!("at most the limit, {}", quoted(limit));
             fields.node.report.add(&path, quoted(request), expected, None);
@@ -197,7 +197,7 @@ fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
     demands
 }
 
-fn above(name: &str, request: &str, limit: &str) -> bool {
+fn exceeds_limit(name: &str, request: &str, limit: &str) -> bool {
     fn pair<Q: Quantity + PartialOrd>(a: &str, b: &str) -> bool {
         matches!((Q::parse_quantity(a), Q::parse_quantity(b)), (Ok(a), Ok(b)) if a > b)
     }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::known::slips;
+use super::pod_fields::report_misspellings;
 use super::{Fields, Node};
 use crate::api::pod::CONTAINER_ITEMS_MAX;
-use crate::api::probe::{Check, Probe, ProbeKind};
+use crate::api::probe::{Probe, ProbeAction, ProbeKind};
 
 const CHECKS: [&str; 4] = ["exec", "httpGet", "tcpSocket", "grpc"];
 const NUMBERS: [&str; 6] = [
@@ -21,7 +21,7 @@ const NUMBER_MAX: u64 = i32::MAX as u64;
 
 pub(crate) fn read_probe(container: &Fields<'_>, kind: ProbeKind) -> Option<Probe> {
     let fields = container.get(kind.field())?.object()?;
-    slips(&fields, &[CHECKS.as_slice(), NUMBERS.as_slice()].concat());
+    report_misspellings(&fields, &[CHECKS.as_slice(), NUMBERS.as_slice()].concat());
     // Go programs write zero for an unset number.
     let [delay, period, timeout, successes, failures, grace] =
         NUMBERS.map(|key| fields.get(key).and_then(|node| node.integer(0, NUMBER_MAX)).filter(|n| *n > 0));
@@ -42,21 +42,25 @@ pub(crate) fn read_probe(container: &Fields<'_>, kind: ProbeKind) -> Option<Prob
     })
 }
 
-fn read_check(check: &str, fields: &Fields<'_>, container: &Fields<'_>) -> Option<Check> {
-    slips(fields, &["command", "host", "httpHeaders", "path", "port", "scheme", "service"]);
-    let text = |key| fields.filled(key).and_then(|node| node.text());
+fn read_check(check: &str, fields: &Fields<'_>, container: &Fields<'_>) -> Option<ProbeAction> {
+    report_misspellings(fields, &["command", "host", "httpHeaders", "path", "port", "scheme", "service"]);
+    let text = |key| fields.non_empty(key).and_then(|node| node.text());
     let port = || read_port(&fields.require("port", "a port's number or name")?, container);
     Some(match check {
-        "exec" => Check::Exec(read_command(&fields.require("command", "a program and its arguments")?)?),
-        "httpGet" => Check::Http {
-            tls: fields.filled("scheme").is_some_and(|node| node.word(&["HTTP", "HTTPS"]) == Some("HTTPS")),
+        "exec" => {
+            ProbeAction::Exec(read_command(&fields.require("command", "a program and its arguments")?)?)
+        }
+        "httpGet" => ProbeAction::Http {
+            tls: fields
+                .non_empty("scheme")
+                .is_some_and(|node| node.one_of(&["HTTP", "HTTPS"]) == Some("HTTPS")),
             host: text("host"),
             port: port()?,
             path: text("path").unwrap_or_default(),
             headers: fields.get("httpHeaders").map(|node| read_headers(&node)).unwrap_or_default(),
         },
-        "tcpSocket" => Check::Tcp { host: text("host"), port: port()? },
-        _ => Check::Grpc { port: port()?, service: text("service").unwrap_or_default() },
+        "tcpSocket" => ProbeAction::Tcp { host: text("host"), port: port()? },
+        _ => ProbeAction::Grpc { port: port()?, service: text("service").unwrap_or_default() },
     })
 }
 

@@ -191,8 +191,8 @@ pub struct SumError {
 }
 
 impl DecisionView {
-    /// Checks that every contribution is its weight times its normalised value, and that contributions add up to
-    /// the total, each within 10⁻⁹ of the largest amount involved.
+    /// Checks that every contribution is its weight times its normalised value, and that contributions add up
+    /// to the total, each within 10⁻⁹ of the largest amount involved.
     ///
     /// # Errors
     /// The first candidate whose numbers do not add up.

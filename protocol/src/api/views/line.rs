@@ -6,14 +6,14 @@ use super::{DecisionView, EventView};
 ///
 /// Not generic, so the serialisation is compiled in this crate, which is optimised for speed. A member writes
 /// thousands of views during placement.
-pub trait Line {
+pub trait JsonLine {
     /// Returns the JSON with a trailing line feed, or `None` if serialisation fails.
     fn to_line(&self) -> Option<Vec<u8>>;
 }
 
 macro_rules! lines {
     ($($view:ty),*) => {
-        $(impl Line for $view {
+        $(impl JsonLine for $view {
             fn to_line(&self) -> Option<Vec<u8>> {
                 let mut line = serde_json::to_vec(self).ok()?;
                 line.push(b'\n');

@@ -30,7 +30,7 @@ pub use fleet::{
     ActorState, ActorView, ClusterStatus, ClusterView, ElectorateView, EventObject, EventType, EventView,
     FactSource, FactView, NodeStatus, NodeView, VoterView,
 };
-pub use line::Line;
+pub use line::JsonLine;
 pub use links::{LinkSource, LinkStatus, LinkView};
 pub use list::{ErrorBody, List};
 pub use model::{LossView, ModelState, ModelView};

@@ -1,22 +1,22 @@
 //! Drives a simulated elector and the lead inside it.
 
 use codeco_placement::election::elector::{ElectorInput, ElectorNote, ElectorOutput};
+use codeco_placement::facts::{LeadDigest, brake_fact, cluster_fact, electorate_fact};
 use codeco_placement::lead::{LeadNote, LeadOutput};
-use codeco_placement::telling::{Gist, brake_fact, cluster_fact, electorate_fact};
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::NodeName;
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::units::{Micros, WallTime};
 
-use super::super::disks::Written;
-use super::super::invariants::{Brakes, Said, check_links};
+use super::super::disks::SyncOutcome;
+use super::super::invariants::{BrakeOracle, NodeReportSummary, check_links};
 use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
-use super::Step;
+use super::StepExtent;
 use crate::engine::invariant::Violation;
 
 /// Interval at which a lead publishes the non-urgent facts about its cluster.
-const REST_EVERY: Micros = Micros::from_millis(250);
+const PUBLISH_INTERVAL: Micros = Micros::from_millis(250);
 
 impl World {
     pub(crate) fn feed_elector(&mut self, at: usize, input: ElectorInput) -> Result<(), Violation> {
@@ -26,40 +26,41 @@ impl World {
     /// Feeds inputs that arrived together.
     pub(crate) fn feed_elector_all(&mut self, at: usize, inputs: Vec<ElectorInput>) -> Result<(), Violation> {
         let Some(process) = &mut self.machines[at].process else { return Ok(()) };
-        let heard = |input| process.syncing.elector.take(input);
+        let heard = |input| process.syncing.elector.pass_or_queue(input);
         let inputs: Vec<ElectorInput> = inputs.into_iter().filter_map(heard).collect();
-        let Some(one) = self.any_of(&inputs) else { return Ok(()) };
+        let Some(one) = self.pick_random(&inputs) else { return Ok(()) };
         let now = self.read_clock(at);
         let replayed =
-            (matches!(one, ElectorInput::Message { .. }) && self.picks_replay()).then(|| one.clone());
+            (matches!(one, ElectorInput::Message { .. }) && self.should_replay()).then(|| one.clone());
         let cluster = self.machines[at].cluster().unwrap_or_default();
         let Some(process) = &mut self.machines[at].process else { return Ok(()) };
         let Some(elector) = &mut process.elector else { return Ok(()) };
         let renews = inputs.iter().all(|input| {
             matches!(input, ElectorInput::Message { message: ControlMessage::LeaseRequest { .. }, .. })
         });
-        let waiting = elector.in_office().map(Brakes::before).unwrap_or_default();
-        let office = elector.in_office().map(codeco_placement::lead::Lead::term);
-        let led = elector.leads(now);
+        let waiting = elector.elected_lead().map(BrakeOracle::before_step).unwrap_or_default();
+        let office = elector.elected_lead().map(codeco_placement::lead::Lead::term);
+        let led = elector.is_leading(now);
         let was_ready = elector.lead().is_ready();
-        let before = replayed.as_ref().and_then(|input| crate::engine::replay::before(elector, now, input));
-        let told = told_of(&inputs);
+        let before =
+            replayed.as_ref().and_then(|input| crate::engine::replay::clone_before_step(elector, now, input));
+        let told = node_report_of(&inputs);
         for input in &inputs {
             let ElectorInput::Message { message, .. } = input else { continue };
             if let ControlMessage::Report { facts, .. }
             | ControlMessage::LeaseRequest { facts: Some(facts), .. } = message
             {
-                self.oracles.known.told(at, facts.incarnation);
+                self.oracles.known.record_report(at, facts.incarnation);
             }
         }
         let mut out = Vec::new();
         elector.handle_all(now, inputs, &mut out);
         // A plain lease renewal changes nothing that is checked here.
         let calm = renews && out.iter().all(is_plain_grant);
-        if let Some(lead) = elector.in_office().filter(|_| !calm) {
+        if let Some(lead) = elector.elected_lead().filter(|_| !calm) {
             check_links(lead)?;
             let pace = (now, cluster, self.scenario.fleet.moves_per_second);
-            self.oracles.brakes.stepped(pace, lead, &waiting, &self.oracles.places, &told)?;
+            self.oracles.brakes.check_step(pace, lead, &waiting, &self.oracles.places, &told)?;
             self.oracles.stops.note_silence(self.now, now, at, lead);
         }
         // Skip the replay if the lead became ready in this step: it did not answer the input before that.
@@ -67,19 +68,19 @@ impl World {
             self.counts.replays += 1;
             crate::engine::replay::elector_or_after_time(elector, before, now, &input, &out)?;
         }
-        let changed = elector.in_office().map(codeco_placement::lead::Lead::term) != office;
+        let changed = elector.elected_lead().map(codeco_placement::lead::Lead::term) != office;
         // Checking each lead when it begins to act is enough: of two leads, the second is caught.
-        if elector.leads(now) && !led {
+        if elector.is_leading(now) && !led {
             self.check_one_lead(at)?;
         }
-        self.carry_elector(at, out, calm)?;
+        self.execute_elector_outputs(at, out, calm)?;
         if changed {
-            self.touch(at);
+            self.mark_views_changed(at);
         }
         Ok(())
     }
 
-    pub(crate) fn carry_elector(
+    pub(crate) fn execute_elector_outputs(
         &mut self,
         at: usize,
         out: Vec<ElectorOutput>,
@@ -89,46 +90,46 @@ impl World {
             ElectorOutput::Journal(record) => records.push(record),
             other => others.push(other),
         };
-        let Some((records, others, step)) = self.sort_out(at, Core::Elector, out, sort) else {
+        let Some((records, others, step)) = self.split_outputs(at, Core::Elector, out, sort) else {
             return Ok(());
         };
         let wrote = !records.is_empty();
         for record in records {
-            self.elector_wrote(at, &record);
+            self.on_election_record(at, &record);
             self.machines[at].disk.election.records.push(record);
         }
         match self.sync(at, Core::Elector, step, wrote) {
-            Written::Synced => self.elector_says(at, others, step, calm),
-            Written::Later => {
+            SyncOutcome::Synced => self.finish_elector_step(at, others, step, calm),
+            SyncOutcome::Pending => {
                 if let Some(process) = &mut self.machines[at].process {
-                    process.syncing.elector.say_later(others);
+                    process.syncing.elector.defer_outputs(others);
                 }
                 Ok(())
             }
-            Written::Torn => self.crash(at),
+            SyncOutcome::Torn => self.crash(at),
         }
     }
 
     /// Executes the remaining outputs of an elector once its records are synced.
-    pub(crate) fn elector_says(
+    pub(crate) fn finish_elector_step(
         &mut self,
         at: usize,
         mut others: Vec<ElectorOutput>,
-        step: Step,
+        step: StepExtent,
         calm: bool,
     ) -> Result<(), Violation> {
         if let Some(process) = &mut self.machines[at].process {
-            process.held_office = process.office();
+            process.synced_leader_term = process.leader_term();
         }
         for output in &others {
             if let ElectorOutput::Send { to, message: ControlMessage::Commit { replica, .. } } = output {
                 self.oracles.brakes.ordered.insert(replica.clone(), *to);
             }
         }
-        if let Step::Leaving(some) = step {
+        if let StepExtent::CrashWhileSending(some) = step {
             others.truncate(some);
         }
-        if step == Step::Whole && !calm {
+        if step == StepExtent::Whole && !calm {
             self.compact_election(at);
             self.publish_elector(at);
         }
@@ -140,7 +141,7 @@ impl World {
                     letters.extend(self.machine(to).map(|to| (to, message)));
                 }
                 ElectorOutput::Lead(LeadOutput::Note(note)) => {
-                    self.lead_noted(at, &note)?;
+                    self.on_lead_note(at, &note)?;
                     self.note(at, format_args!("lead notes {note:?}"));
                 }
                 ElectorOutput::Note(note) => {
@@ -153,21 +154,21 @@ impl World {
                 ElectorOutput::Lead(_) | ElectorOutput::Journal(_) => {}
             }
         }
-        self.post(at, letters);
-        if step != Step::Whole {
+        self.send_control(at, letters);
+        if step != StepExtent::Whole {
             return self.crash(at);
         }
         if !calm {
-            self.plan_elector(at);
+            self.schedule_elector_tick(at);
         }
         Ok(())
     }
 
-    fn plan_elector(&mut self, at: usize) {
+    fn schedule_elector_tick(&mut self, at: usize) {
         let now = self.read_clock(at);
         let elector = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref());
         if let Some(next) = elector.map(|elector| elector.next_tick(now)) {
-            self.plan(at, next, |ticks| &mut ticks.elector, |life| Event::Elector { at, life });
+            self.schedule_tick(at, next, |ticks| &mut ticks.elector, |life| Event::Elector { at, life });
         }
     }
 
@@ -183,25 +184,28 @@ impl World {
         let machine = &mut self.machines[at];
         let (Some(process), Some(node)) = (&mut machine.process, &machine.node) else { return };
         let Some(elector) = &process.elector else { return };
-        let Some(lead) = elector.in_office() else {
-            if process.gist.take().is_some() {
+        let Some(lead) = elector.elected_lead() else {
+            if process.lead_digest.take().is_some() {
                 process.knowledge.publish(now, |state| {
                     for key in &FactKey::OF_A_LEAD {
                         state.remove(key);
                     }
                 });
-                self.plan_tell(at);
+                self.schedule_flush(at);
             }
             return;
         };
-        if !elector.leads(now) {
+        if !elector.is_leading(now) {
             return;
         }
-        let gist = Gist::of(lead, elector);
-        if process.gist.is_some_and(|(told, known)| known == gist && now.since(told) < REST_EVERY) {
+        let gist = LeadDigest::of(lead, elector);
+        if process
+            .lead_digest
+            .is_some_and(|(told, known)| known == gist && now.since(told) < PUBLISH_INTERVAL)
+        {
             return;
         }
-        process.gist = Some((now, gist));
+        process.lead_digest = Some((now, gist));
         let cluster = &self.clusters[node.cluster];
         let name: &NodeName = &node.ledger.name;
         let fact = cluster_fact(cluster, name, &node.cluster_labels, lead);
@@ -223,16 +227,16 @@ impl World {
             }
         }
         // Publish a new or newly ready lead at once: members cannot follow it before they learn of it.
-        if !known && process.knowledge.tell_now() {
-            self.poke(at);
+        if !known && process.knowledge.flush_facts() {
+            self.wake_gossip(at);
         }
-        self.plan_tell(at);
+        self.schedule_flush(at);
     }
 
-    fn lead_noted(&mut self, at: usize, note: &LeadNote) -> Result<(), Violation> {
+    fn on_lead_note(&mut self, at: usize, note: &LeadNote) -> Result<(), Violation> {
         let cluster = self.machines[at].cluster().unwrap_or(0);
         match note {
-            LeadNote::TookOffice(term) => {
+            LeadNote::TermStarted(term) => {
                 let knew = self.machines[at]
                     .process
                     .as_ref()
@@ -273,8 +277,8 @@ fn is_plain_grant(output: &ElectorOutput) -> bool {
 }
 
 /// Collects the replicas that these inputs report on, and the sending node if it reported all its copies.
-fn told_of(inputs: &[ElectorInput]) -> Said {
-    let mut said = Said::default();
+fn node_report_of(inputs: &[ElectorInput]) -> NodeReportSummary {
+    let mut said = NodeReportSummary::default();
     for input in inputs {
         let ElectorInput::Message { from, message } = input else { continue };
         if matches!(message, ControlMessage::Report { .. } | ControlMessage::LeaseRequest { .. }) {

@@ -1,14 +1,14 @@
 //! Drives a simulated home.
 
+use codeco_placement::facts::{app_digests, app_facts};
 use codeco_placement::home::{HomeInput, HomeNote, HomeOutput, HomeRecord};
-use codeco_placement::telling::{app_facts, apps_told};
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::messages::ControlMessage;
 
-use super::super::disks::Written;
+use super::super::disks::SyncOutcome;
 use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
-use super::Step;
+use super::StepExtent;
 use crate::engine::invariant::Violation;
 
 impl World {
@@ -19,12 +19,12 @@ impl World {
     /// Feeds inputs that arrived together.
     pub(crate) fn feed_home_all(&mut self, at: usize, inputs: Vec<HomeInput>) -> Result<(), Violation> {
         let Some(process) = &mut self.machines[at].process else { return Ok(()) };
-        let heard = |input| process.syncing.home.take(input);
+        let heard = |input| process.syncing.home.pass_or_queue(input);
         let inputs: Vec<HomeInput> = inputs.into_iter().filter_map(heard).collect();
-        let Some(one) = self.any_of(&inputs) else { return Ok(()) };
+        let Some(one) = self.pick_random(&inputs) else { return Ok(()) };
         let now = self.read_clock(at);
-        let message = matches!(one, HomeInput::Message { .. } | HomeInput::Copy { .. });
-        let replayed = (message && self.picks_replay()).then(|| one.clone());
+        let message = matches!(one, HomeInput::Message { .. } | HomeInput::Backup { .. });
+        let replayed = (message && self.should_replay()).then(|| one.clone());
         let Some(process) = &mut self.machines[at].process else { return Ok(()) };
         let Some(home) = &mut process.home else { return Ok(()) };
         let mut out = Vec::new();
@@ -34,45 +34,45 @@ impl World {
             let timely = out.iter().any(|o| matches!(o, HomeOutput::Journal(HomeRecord::Lost { .. })));
             crate::engine::replay::home(home, now, &input, timely)?;
         }
-        self.carry_home(at, out)
+        self.execute_home_outputs(at, out)
     }
 
-    pub(crate) fn carry_home(&mut self, at: usize, out: Vec<HomeOutput>) -> Result<(), Violation> {
+    pub(crate) fn execute_home_outputs(&mut self, at: usize, out: Vec<HomeOutput>) -> Result<(), Violation> {
         let sort = |output, records: &mut Vec<_>, others: &mut Vec<_>| match output {
             HomeOutput::Journal(record) => records.push(record),
             other => others.push(other),
         };
-        let Some((records, others, step)) = self.sort_out(at, Core::Home, out, sort) else {
+        let Some((records, others, step)) = self.split_outputs(at, Core::Home, out, sort) else {
             return Ok(());
         };
         let wrote = !records.is_empty();
         for record in records {
-            self.home_wrote(at, &record)?;
+            self.on_home_record(at, &record)?;
             self.machines[at].disk.home.records.push(record);
         }
         match self.sync(at, Core::Home, step, wrote) {
-            Written::Synced => self.home_says(at, others, step),
-            Written::Later => {
+            SyncOutcome::Synced => self.finish_home_step(at, others, step),
+            SyncOutcome::Pending => {
                 if let Some(process) = &mut self.machines[at].process {
-                    process.syncing.home.say_later(others);
+                    process.syncing.home.defer_outputs(others);
                 }
                 Ok(())
             }
-            Written::Torn => self.crash(at),
+            SyncOutcome::Torn => self.crash(at),
         }
     }
 
     /// Executes the remaining outputs of a home once its records are synced.
-    pub(crate) fn home_says(
+    pub(crate) fn finish_home_step(
         &mut self,
         at: usize,
         mut others: Vec<HomeOutput>,
-        step: Step,
+        step: StepExtent,
     ) -> Result<(), Violation> {
-        if let Step::Leaving(some) = step {
+        if let StepExtent::CrashWhileSending(some) = step {
             others.truncate(some);
         }
-        if step == Step::Whole {
+        if step == StepExtent::Whole {
             self.compact_home(at);
             self.publish_home(at);
         }
@@ -88,30 +88,30 @@ impl World {
                     letters.extend(self.machine(to).map(|to| (to, message)));
                 }
                 HomeOutput::Note(note) => {
-                    self.home_noted(&note);
-                    if !matches!(note, HomeNote::Unplaceable(..) | HomeNote::Stays(..)) {
+                    self.on_home_note(&note);
+                    if !matches!(note, HomeNote::Unplaceable(..) | HomeNote::CannotMigrate(..)) {
                         self.note(at, format_args!("home notes {note:?}"));
                     }
                 }
                 HomeOutput::Decided(_) | HomeOutput::Journal(_) => {}
             }
         }
-        self.post(at, letters);
-        if step != Step::Whole {
+        self.send_control(at, letters);
+        if step != StepExtent::Whole {
             return self.crash(at);
         }
-        self.plan_home(at);
+        self.schedule_home_tick(at);
         Ok(())
     }
 
-    fn plan_home(&mut self, at: usize) {
+    fn schedule_home_tick(&mut self, at: usize) {
         let now = self.read_clock(at);
         // A home without applications or backups needs no ticks.
         let Some(process) = self.machines[at].process.as_ref().filter(|process| process.is_home()) else {
             return;
         };
         if let Some(next) = process.home.as_ref().map(|home| home.next_tick(now)) {
-            self.plan(at, next, |ticks| &mut ticks.home, |life| Event::Home { at, life });
+            self.schedule_tick(at, next, |ticks| &mut ticks.home, |life| Event::Home { at, life });
         }
     }
 
@@ -125,7 +125,7 @@ impl World {
         let now = self.read_clock(at);
         let Some(process) = &mut self.machines[at].process else { return };
         let Some(home) = &process.home else { return };
-        let apps = apps_told(home);
+        let apps = app_digests(home);
         if apps == process.apps {
             return;
         }
@@ -140,20 +140,20 @@ impl World {
                 state.set(&FactKey::App(fact.uid), Fact::App(Box::new(fact)));
             }
         });
-        if process.knowledge.tell_soon(now) {
-            self.poke(at);
+        if process.knowledge.try_flush_urgently(now) {
+            self.wake_gossip(at);
         }
-        self.plan_tell(at);
-        self.look_at(at, self.now + 1_000);
+        self.schedule_flush(at);
+        self.schedule_reconcile(at, self.now + 1_000);
     }
 
-    fn home_noted(&mut self, note: &HomeNote) {
+    fn on_home_note(&mut self, note: &HomeNote) {
         match note {
             HomeNote::Reconciled(..) => self.counts.reconciled += 1,
             HomeNote::ClusterLost(..) => self.counts.clusters_lost += 1,
             HomeNote::BrakeEngaged(_) => self.counts.home_brakes += 1,
             HomeNote::AdoptedApp(..) => self.counts.adopted += 1,
-            HomeNote::GaveUp(..) => self.counts.gave_up += 1,
+            HomeNote::Superseded(..) => self.counts.gave_up += 1,
             _ => {}
         }
     }

@@ -10,19 +10,19 @@ use codeco_protocol::ids::{MemberId, NodeName, ReplicaId};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::i6_stops::Places;
+use super::i6_stops::LastPlacements;
 use crate::engine::invariant::{Invariant, Violation, check};
 
 /// The replicas that a node has just reported on, and the node's id if it reported all its copies.
 #[derive(Debug, Default)]
-pub(crate) struct Said {
+pub(crate) struct NodeReportSummary {
     pub(crate) replicas: Vec<ReplicaId>,
     pub(crate) by: Option<MemberId>,
 }
 
 /// The replicas whose nodes are lost, captured before a lead takes a step.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct StrandedReplicas {
     replicas: Vec<ReplicaId>,
     /// True if most nodes are missing.
     braked: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Waiting {
 
 /// Checks the brake invariant.
 #[derive(Debug, Default)]
-pub(crate) struct Brakes {
+pub(crate) struct BrakeOracle {
     /// For each cluster and term, the times within the last second at which replicas of lost nodes were
     /// replaced.
     moved: BTreeMap<(usize, Term), VecDeque<BootTime>>,
@@ -40,16 +40,16 @@ pub(crate) struct Brakes {
     pub(crate) ordered: BTreeMap<ReplicaId, MemberId>,
 }
 
-impl Brakes {
+impl BrakeOracle {
     /// Captures the lead's state before a step.
-    pub(crate) fn before(lead: &Lead) -> Waiting {
+    pub(crate) fn before_step(lead: &Lead) -> StrandedReplicas {
         let replicas: Vec<ReplicaId> = lead.waiting_for_nodes().cloned().collect();
         if replicas.is_empty() {
-            return Waiting::default();
+            return StrandedReplicas::default();
         }
         let missing = missing(lead);
-        let braked = missing.silent > 0 && (missing.is_most() || lead.brake().is_some());
-        Waiting { replicas, braked }
+        let braked = missing.silent > 0 && (missing.is_majority() || lead.brake().is_some());
+        StrandedReplicas { replicas, braked }
     }
 
     /// Checks after a step that the lead's moves are within the rate limit. Uses the lead's own clock, as the
@@ -77,31 +77,31 @@ impl Brakes {
 
     /// Checks after a step that, while the brake holds, no replica is being moved, except replicas that a
     /// node reported on in this step.
-    pub(crate) fn stepped(
+    pub(crate) fn check_step(
         &mut self,
         now: (BootTime, usize, u64),
         lead: &Lead,
-        waiting: &Waiting,
-        places: &Places,
-        told: &Said,
+        waiting: &StrandedReplicas,
+        places: &LastPlacements,
+        report: &NodeReportSummary,
     ) -> Result<(), Violation> {
-        let Waiting { replicas: waiting, braked } = waiting;
+        let StrandedReplicas { replicas: waiting, braked } = waiting;
         if !waiting.is_empty() {
             self.count_moves(now, lead, waiting)?;
         }
         let missing = missing(lead);
-        if !braked || (lead.brake().is_none() && !missing.is_most()) {
+        if !braked || (lead.brake().is_none() && !missing.is_majority()) {
             return Ok(());
         }
         for (replica, mandate) in lead.mandates().filter(|(replica, _)| waiting.contains(replica)) {
             // A replica whose node came back without it need not wait any longer.
             let missed = |name: &NodeName| {
-                lead.members().any(|(node, m)| m.lost && m.name == *name && Some(node) != told.by)
+                lead.members().any(|(node, m)| m.lost && m.name == *name && Some(node) != report.by)
             };
-            let is_back = told.by.is_some() && self.ordered.get(replica) == told.by.as_ref();
+            let is_back = report.by.is_some() && self.ordered.get(replica) == report.by.as_ref();
             let from = !is_back && places.last(replica).is_some_and(|(_, name, _)| missed(name));
             let moves =
-                from && !told.replicas.contains(replica) && matches!(mandate.stage, Stage::Reserving(_));
+                from && !report.replicas.contains(replica) && matches!(mandate.stage, Stage::Reserving(_));
             check(!moves, Invariant::Brakes, || {
                 format!("{replica} is placed anew while {missing:?} and its brake is {:?}", lead.brake())
             })?;
@@ -112,5 +112,5 @@ impl Brakes {
 
 fn missing(lead: &Lead) -> Missing {
     let lost = lead.members().filter(|(_, member)| member.lost).count();
-    Missing { silent: lost, of: lead.members().count() }
+    Missing { silent: lost, total: lead.members().count() }
 }

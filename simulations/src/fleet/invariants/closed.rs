@@ -12,39 +12,46 @@ use crate::engine::invariant::{Invariant, Violation, check};
 
 /// An attempt that a node has closed.
 #[derive(Debug, Clone, Copy)]
-struct End {
+struct ClosedAttempt {
     /// Time of closing, in true time.
     at: u64,
     /// True if `Closed` was sent to the lead.
-    said: bool,
+    reported: bool,
 }
 
 /// Tracks the closed attempts of all nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Closed(BTreeMap<(usize, ReplicaId, Token), End>);
+pub(crate) struct ClosedOracle(BTreeMap<(usize, ReplicaId, Token), ClosedAttempt>);
 
-impl Closed {
-    pub(crate) fn ledger_wrote(&mut self, now: u64, node: usize, record: &LedgerRecord) {
+impl ClosedOracle {
+    pub(crate) fn on_ledger_record(&mut self, now: u64, node: usize, record: &LedgerRecord) {
         if let LedgerRecord::Closed { replica, token } = record {
-            self.0.entry((node, replica.clone(), *token)).or_insert(End { at: now, said: false });
+            self.0
+                .entry((node, replica.clone(), *token))
+                .or_insert(ClosedAttempt { at: now, reported: false });
         }
     }
 
     /// Returns the time at which a node closed an attempt.
-    pub(crate) fn since(&self, node: usize, replica: &ReplicaId, token: Token) -> Option<u64> {
+    pub(crate) fn closed_at(&self, node: usize, replica: &ReplicaId, token: Token) -> Option<u64> {
         self.0.get(&(node, replica.clone(), token)).map(|end| end.at)
     }
 
     /// Records and checks a node's answer to its lead.
-    pub(crate) fn says(&mut self, now: u64, node: usize, answer: &ControlMessage) -> Result<(), Violation> {
+    pub(crate) fn check_answer(
+        &mut self,
+        now: u64,
+        node: usize,
+        answer: &ControlMessage,
+    ) -> Result<(), Violation> {
         match answer {
             ControlMessage::Closed { replica, token, .. } => {
                 let key = (node, replica.clone(), *token);
-                self.0.entry(key).or_insert(End { at: now, said: true }).said = true;
+                self.0.entry(key).or_insert(ClosedAttempt { at: now, reported: true }).reported = true;
                 Ok(())
             }
             ControlMessage::Reserved { replica, token } | ControlMessage::Committed { replica, token } => {
-                let end = self.0.get(&(node, replica.clone(), *token)).filter(|end| end.said);
+                let end = self.0.get(&(node, replica.clone(), *token)).filter(|end| end.reported);
                 check(end.is_none(), Invariant::Closed, || {
                     format!("{answer:?}, which it closed at {end:?}; it is {now} now")
                 })

@@ -13,7 +13,7 @@ pub(crate) fn check_promises(
     capacity: &Resources,
     foreign: &Resources,
 ) -> Result<(), Violation> {
-    let after = ledger.promised();
+    let after = ledger.allocated();
     let left = capacity.minus(foreign);
     check(after.fits_in(before) || after.fits_in(&left), Invariant::Promises, || {
         format!("promised {before}, then {after}, of {capacity} less {foreign}; {ledger:?}")

@@ -12,7 +12,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 
 /// Tracks running `fence` copies to check I2.
 #[derive(Debug, Default)]
-pub(crate) struct Single {
+pub(crate) struct SingleCopyOracle {
     /// The machine and token of each running `fence` copy.
     running: BTreeMap<ReplicaId, BTreeSet<(usize, Token)>>,
     /// Mandates that were handed back to their home.
@@ -21,7 +21,7 @@ pub(crate) struct Single {
     pub(crate) excused: BTreeSet<ReplicaId>,
 }
 
-impl Single {
+impl SingleCopyOracle {
     pub(crate) fn stopped(&mut self, at: usize, replica: &ReplicaId, token: Token) {
         if let Some(copies) = self.running.get_mut(replica) {
             copies.remove(&(at, token));
@@ -32,7 +32,7 @@ impl Single {
     }
 
     /// Checks that no copy runs under a mandate that a home has journalled as handed back.
-    pub(crate) fn home_wrote(&mut self, record: &HomeRecord) -> Result<(), Violation> {
+    pub(crate) fn on_home_record(&mut self, record: &HomeRecord) -> Result<(), Violation> {
         let HomeRecord::HandedBack { replica, mandate } = record else { return Ok(()) };
         let known = self.returned.entry(replica.clone()).or_insert(*mandate);
         *known = (*known).max(*mandate);
@@ -84,7 +84,9 @@ impl World {
             .nodes_of(cluster)
             .filter_map(|at| {
                 let elector = self.machines[at].process.as_ref()?.elector.as_ref()?;
-                elector.leads(self.read_clock(at)).then(|| (&self.machines[at].name, elector.lead().term()))
+                elector
+                    .is_leading(self.read_clock(at))
+                    .then(|| (&self.machines[at].name, elector.lead().term()))
             })
             .collect();
         check(acting.len() <= 1, Invariant::OneLead, || format!("{acting:?}"))
@@ -104,7 +106,7 @@ impl World {
             })?;
         }
         let own = self.machines[at].id();
-        let changed = self.oracles.stops.led_by(cluster, own);
+        let changed = self.oracles.stops.record_lead(cluster, own);
         self.counts.successions += u64::from(changed);
         Ok(())
     }

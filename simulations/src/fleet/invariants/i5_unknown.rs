@@ -11,10 +11,10 @@ use crate::engine::invariant::{Invariant, Violation, check};
 
 /// The node incarnations that have reported their resources, by receiving machine.
 #[derive(Debug, Default)]
-pub(crate) struct Known(BTreeSet<(usize, Incarnation)>);
+pub(crate) struct ReportedNodes(BTreeSet<(usize, Incarnation)>);
 
-impl Known {
-    pub(crate) fn told(&mut self, at: usize, incarnation: Incarnation) {
+impl ReportedNodes {
+    pub(crate) fn record_report(&mut self, at: usize, incarnation: Incarnation) {
         self.0.insert((at, incarnation));
     }
 }

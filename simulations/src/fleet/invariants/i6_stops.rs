@@ -18,11 +18,11 @@ use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
 /// The longest time that a lead's order may wait for its records to be stored.
-const HELD_BACK: u64 = 3_000_000;
+const ORDER_DELAY_MAX: u64 = 3_000_000;
 
 /// The decisions of homes and leads that can justify stopping a copy.
 #[derive(Debug, Default)]
-pub(crate) struct Stops {
+pub(crate) struct StopOracle {
     recalled: BTreeSet<(ReplicaId, MandateId)>,
     /// The mandates chosen to stay when a replica had two copies. All other copies must stop.
     kept: BTreeMap<ReplicaId, BTreeSet<MandateId>>,
@@ -40,8 +40,8 @@ pub(crate) struct Stops {
     silent: BTreeMap<(usize, MemberId), u64>,
 }
 
-impl Stops {
-    pub(crate) fn home_wrote(&mut self, record: &HomeRecord) {
+impl StopOracle {
+    pub(crate) fn on_home_record(&mut self, record: &HomeRecord) {
         match record {
             HomeRecord::Applied { app, spec, .. } => {
                 for service in &spec.services {
@@ -62,7 +62,7 @@ impl Stops {
         }
     }
 
-    pub(crate) fn ledger_wrote(&mut self, record: &LedgerRecord) {
+    pub(crate) fn on_ledger_record(&mut self, record: &LedgerRecord) {
         if let LedgerRecord::Committed { replica, token, spec } = record {
             self.promised.insert((replica.clone(), *token), spec.generation);
         }
@@ -75,7 +75,7 @@ impl Stops {
             let Some(limit) = m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence) else {
                 continue;
             };
-            if lead.home_asked(m.home.owner).is_none_or(|asked| clock >= asked + limit) {
+            if lead.last_home_contact(m.home.owner).is_none_or(|asked| clock >= asked + limit) {
                 self.silent.insert((at, m.home.owner), now);
             }
         }
@@ -83,7 +83,7 @@ impl Stops {
 
     /// Returns `true` if the lead recently found this home silent.
     fn was_silent(&self, now: u64, at: usize, home: MemberId) -> bool {
-        self.silent.get(&(at, home)).is_some_and(|when| now < when + HELD_BACK)
+        self.silent.get(&(at, home)).is_some_and(|when| now < when + ORDER_DELAY_MAX)
     }
 
     pub(crate) fn accepted(&self, cluster: usize) -> impl Iterator<Item = &(ReplicaId, MandateId)> {
@@ -91,7 +91,7 @@ impl Stops {
     }
 
     /// Records a cluster's lead. Returns `true` if a different member led before.
-    pub(crate) fn led_by(&mut self, cluster: usize, lead: MemberId) -> bool {
+    pub(crate) fn record_lead(&mut self, cluster: usize, lead: MemberId) -> bool {
         self.last_lead.insert(cluster, lead).is_some_and(|before| before != lead)
     }
 
@@ -112,9 +112,9 @@ impl Stops {
 
 /// The last placement of each replica.
 #[derive(Debug, Default)]
-pub(crate) struct Places(BTreeMap<ReplicaId, (usize, NodeName, MandateId)>);
+pub(crate) struct LastPlacements(BTreeMap<ReplicaId, (usize, NodeName, MandateId)>);
 
-impl Places {
+impl LastPlacements {
     /// Returns the last placement of a replica.
     pub(crate) fn last(&self, replica: &ReplicaId) -> Option<&(usize, NodeName, MandateId)> {
         self.0.get(replica)
@@ -135,10 +135,10 @@ impl Places {
 
 impl World {
     /// Observes an elector's record. A mandate that the lead hands back no longer counts as accepted.
-    pub(crate) fn elector_wrote(&mut self, at: usize, record: &ElectionRecord) {
+    pub(crate) fn on_election_record(&mut self, at: usize, record: &ElectionRecord) {
         let Some(cluster) = self.machines[at].cluster() else { return };
         let elector = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref());
-        let leads = elector.is_some_and(|elector| elector.in_office().is_some());
+        let leads = elector.is_some_and(|elector| elector.elected_lead().is_some());
         let ElectionRecord::Appended { entry: Entry::Lead(record), .. } = record else { return };
         if let (LeadRecord::HandedBack { replica, mandate, .. }, true) = (record, leads) {
             self.counts.handed_back += 1;
@@ -149,10 +149,10 @@ impl World {
         }
     }
 
-    pub(crate) fn home_wrote(&mut self, at: usize, record: &HomeRecord) -> Result<(), Violation> {
-        self.oracles.single.home_wrote(record)?;
-        self.oracles.stops.home_wrote(record);
-        self.oracles.deleted.home_wrote(at, record);
+    pub(crate) fn on_home_record(&mut self, at: usize, record: &HomeRecord) -> Result<(), Violation> {
+        self.oracles.single.on_home_record(record)?;
+        self.oracles.stops.on_home_record(record);
+        self.oracles.deleted.on_home_record(at, record);
         match record {
             HomeRecord::HandedBack { replica, mandate } => {
                 self.counts.handed_back += 1;

@@ -14,11 +14,11 @@ use super::super::world::World;
 use crate::engine::runtime::State;
 
 /// A running copy: machine, token, generation and state.
-type Copy = (usize, Token, u64, State);
+type RunningCopy = (usize, Token, u64, State);
 
 impl World {
     /// Describes the first workload, lead or home that has not converged. Returns `None` if all have.
-    pub(crate) fn unsettled(&self) -> Option<String> {
+    pub(crate) fn find_unconverged(&self) -> Option<String> {
         if let Some(machine) = self.machines.iter().find(|m| m.process.is_none() && !m.is_gone()) {
             return Some(format!("{} is down", machine.name));
         }
@@ -39,7 +39,7 @@ impl World {
                 }
                 Some(_) => {}
             }
-            if let Some(what) = self.electorate_unsettled(at) {
+            if let Some(what) = self.unconverged_electorate(at) {
                 return Some(what);
             }
         }
@@ -52,7 +52,7 @@ impl World {
                 for index in 0..service.replicas {
                     let replica = ReplicaId { app: uid, service: service.name.clone(), index };
                     let copies = running.remove(&replica).unwrap_or_default();
-                    if let Some(what) = self.unsettled_replica(app, service, &replica, &copies)
+                    if let Some(what) = self.unconverged_replica(app, service, &replica, &copies)
                         && !self.waits_for_room(app, service, &replica, &copies)
                     {
                         return Some(format!("{replica} of {}: {what}", self.machines[home].name));
@@ -90,14 +90,14 @@ impl World {
     pub(crate) fn lead_of(&self, cluster: usize) -> Option<(usize, &Lead)> {
         let leading = self.nodes_of(cluster).filter_map(|at| {
             let elector = self.machines[at].process.as_ref()?.elector.as_ref()?;
-            let lead = elector.in_office().filter(|_| elector.leads(self.read_clock(at)))?;
+            let lead = elector.elected_lead().filter(|_| elector.is_leading(self.read_clock(at)))?;
             Some((at, lead))
         });
         leading.max_by_key(|(_, lead)| lead.term())
     }
 
-    fn running(&self) -> BTreeMap<ReplicaId, Vec<Copy>> {
-        let mut running: BTreeMap<ReplicaId, Vec<Copy>> = BTreeMap::new();
+    fn running(&self) -> BTreeMap<ReplicaId, Vec<RunningCopy>> {
+        let mut running: BTreeMap<ReplicaId, Vec<RunningCopy>> = BTreeMap::new();
         for (at, _, node) in self.nodes() {
             for process in node.runtime.processes() {
                 let workload = &process.workload;
@@ -110,7 +110,13 @@ impl World {
 
     /// Returns `true` if a replica is missing or outdated for lack of room: either for itself, or for other
     /// replicas of its service that block the rollout.
-    fn waits_for_room(&self, app: &App, service: &ServiceSpec, replica: &ReplicaId, copies: &[Copy]) -> bool {
+    fn waits_for_room(
+        &self,
+        app: &App,
+        service: &ServiceSpec,
+        replica: &ReplicaId,
+        copies: &[RunningCopy],
+    ) -> bool {
         match copies {
             [] => !self.fits_somewhere(app, service, None),
             [(.., generation, State::Ready)] if *generation < service.spec.generation => {
@@ -155,7 +161,7 @@ impl World {
     /// ASSURED channels.
     fn has_links_for(&self, app: &App, service: &ServiceSpec, at: usize) -> bool {
         let context = &app.spec.context;
-        let reserved = context.channels.iter().filter(|channel| channel.reserves().is_some());
+        let reserved = context.channels.iter().filter(|channel| channel.reserved_bandwidth().is_some());
         let others: Vec<_> = reserved.filter_map(|channel| channel.other_end(&service.name)).collect();
         let is_other = |replica: &ReplicaId| replica.app == context.uid && others.contains(&&replica.service);
         let declares = |at: usize, uplink: bool| {
@@ -173,12 +179,12 @@ impl World {
         })
     }
 
-    fn unsettled_replica(
+    fn unconverged_replica(
         &self,
         app: &App,
         service: &ServiceSpec,
         replica: &ReplicaId,
-        copies: &[Copy],
+        copies: &[RunningCopy],
     ) -> Option<String> {
         let (at, token) = match copies {
             [] => return Some("runs nowhere".into()),
@@ -210,11 +216,11 @@ impl World {
 
     /// Describes a problem with the electorate, if any. It must have enough voters for the cluster's size,
     /// each in its current incarnation and with every record stored.
-    fn electorate_unsettled(&self, cluster: usize) -> Option<String> {
+    fn unconverged_electorate(&self, cluster: usize) -> Option<String> {
         let (at, _) = self.lead_of(cluster)?;
         let elector = self.machines[at].process.as_ref()?.elector.as_ref()?;
         let nodes = self.scenario.fleet.nodes;
-        let voters: Vec<_> = elector.stored().collect();
+        let voters: Vec<_> = elector.replication_progress().collect();
         if voters.len() < if nodes >= 3 { 3 } else { 1 } {
             return Some(format!("{nodes} nodes, and {voters:?} vote"));
         }
@@ -225,7 +231,7 @@ impl World {
                 .as_ref()?
                 .elector
                 .as_ref()
-                .map(codeco_placement::election::elector::Elector::life);
+                .map(codeco_placement::election::elector::Elector::incarnation);
             if life != Some(voter.incarnation) || *stored != Some(elector.last().sequence) {
                 return Some(format!(
                     "{voter:?} has life {life:?} and stored {stored:?} of {:?}",

@@ -15,7 +15,7 @@ mod queues;
 mod tombstones;
 mod views;
 
-pub(crate) use brakes::{Brakes, Said};
+pub(crate) use brakes::{BrakeOracle, NodeReportSummary};
 pub(crate) use i1_promises::check_promises;
 pub(crate) use i4_reservations::check_reservations;
 pub(crate) use i7_links::check_links;
@@ -23,11 +23,11 @@ pub(crate) use i7_links::check_links;
 /// The invariant checkers of one run.
 #[derive(Debug, Default)]
 pub(crate) struct Oracles {
-    pub(crate) single: i2_single::Single,
-    pub(crate) known: i5_unknown::Known,
-    pub(crate) stops: i6_stops::Stops,
-    pub(crate) deleted: tombstones::Deleted,
-    pub(crate) closed: closed::Closed,
-    pub(crate) places: i6_stops::Places,
-    pub(crate) brakes: brakes::Brakes,
+    pub(crate) single: i2_single::SingleCopyOracle,
+    pub(crate) known: i5_unknown::ReportedNodes,
+    pub(crate) stops: i6_stops::StopOracle,
+    pub(crate) deleted: tombstones::TombstoneOracle,
+    pub(crate) closed: closed::ClosedOracle,
+    pub(crate) places: i6_stops::LastPlacements,
+    pub(crate) brakes: brakes::BrakeOracle,
 }

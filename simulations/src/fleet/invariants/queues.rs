@@ -6,11 +6,11 @@ use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
 /// Maximum queued events per machine.
-const EVENTS_EACH: usize = 4_000;
+const EVENTS_PER_MACHINE: usize = 4_000;
 
 impl World {
     pub(crate) fn check_queues(&self) -> Result<(), Violation> {
-        let most = EVENTS_EACH * self.machines.len();
+        let most = EVENTS_PER_MACHINE * self.machines.len();
         check(self.queue.len() <= most, Invariant::Bounded, || {
             format!("{} events wait for {} machines", self.queue.len(), self.machines.len())
         })?;

@@ -12,7 +12,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 
 /// Tracks deleted applications.
 #[derive(Debug, Default)]
-pub(crate) struct Deleted {
+pub(crate) struct TombstoneOracle {
     removed: BTreeSet<AppUid>,
     /// Applications being deleted, each with the machine of the deleting home.
     deleting: BTreeSet<(usize, AppUid)>,
@@ -22,10 +22,10 @@ pub(crate) struct Deleted {
     written_off: BTreeSet<(ReplicaId, MandateId)>,
 }
 
-impl Deleted {
+impl TombstoneOracle {
     /// Observes a home's record. A home that gave an application up to another home also removes it, but that
     /// is no deletion.
-    pub(crate) fn home_wrote(&mut self, at: usize, record: &HomeRecord) {
+    pub(crate) fn on_home_record(&mut self, at: usize, record: &HomeRecord) {
         match record {
             HomeRecord::Deleting { app } => {
                 self.deleting.insert((at, *app));
@@ -50,7 +50,7 @@ impl Deleted {
         self.removed.contains(&replica.app) && !self.written_off.contains(&(replica.clone(), token.mandate))
     }
 
-    pub(crate) fn ledger_wrote(&mut self, node: &str, record: &LedgerRecord) -> Result<(), Violation> {
+    pub(crate) fn on_ledger_record(&mut self, node: &str, record: &LedgerRecord) -> Result<(), Violation> {
         let LedgerRecord::Committed { replica, token, .. } = record else { return Ok(()) };
         // A node that lost its journal records its running copies again. Only new commits count.
         let is_new = self.promised.insert((replica.clone(), *token));

@@ -2,7 +2,7 @@
 //! the hubs, and all facts that it has published are known.
 
 use codeco_membership::Liveness;
-use codeco_protocol::gossip::Mark;
+use codeco_protocol::gossip::MapVersion;
 use codeco_protocol::ids::MemberId;
 
 use super::super::machine::machine_of;
@@ -18,11 +18,11 @@ impl World {
     /// Checks a member's view after it received facts of `owner`, directly or relayed. The view never goes
     /// back to an earlier life or a lower version. After a direct message it is at least at the sender's
     /// current life.
-    pub(crate) fn check_heard(
+    pub(crate) fn check_received_facts(
         &self,
         at: usize,
         owner: MemberId,
-        before: Mark,
+        before: MapVersion,
         life: Option<u64>,
     ) -> Result<(), Violation> {
         let Some(process) = &self.machines[at].process else { return Ok(()) };

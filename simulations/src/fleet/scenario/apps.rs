@@ -7,7 +7,7 @@ use codeco_protocol::api::{CodecoApp, Placement, load_manifests};
 use serde::{Deserialize, Serialize};
 
 use super::super::acts::micros;
-use super::{Act, At, Scenario};
+use super::{Act, Scenario, TimedAct};
 
 /// Maximum number of instances of one application.
 const COPIES_MAX: usize = 1_000;
@@ -133,7 +133,7 @@ impl AppShape {
 
 impl Scenario {
     /// Returns the acts in which users apply their applications and move, until `end_s`.
-    pub(crate) fn journeys(&self, seed: u64, end_s: f64) -> Vec<At> {
+    pub(crate) fn journeys(&self, seed: u64, end_s: f64) -> Vec<TimedAct> {
         let mut acts = Vec::new();
         for (app, shape) in self.apps.iter().enumerate() {
             for copy in 0..shape.copies {
@@ -142,14 +142,14 @@ impl Scenario {
                 let mut rng = fastrand::Rng::with_seed(seed ^ own.wrapping_mul(0x9E37_79B9_7F4A_7C15));
                 let begin = self.faults.begin_s;
                 let mut at_s = begin * (0.25 + 0.25 * rng.f64());
-                acts.push(At { at_s, act: Act::Apply { app, copy } });
+                acts.push(TimedAct { at_s, act: Act::Apply { app, copy } });
                 let Some(route) = &shape.route else { continue };
                 let (least, most) = route.every_s;
                 let mut stop = shape.first_stop(copy);
                 at_s = begin + most * rng.f64();
                 while at_s < end_s {
                     stop = (stop + 1) % route.stops.len();
-                    acts.push(At { at_s, act: Act::Move { app, copy, stop } });
+                    acts.push(TimedAct { at_s, act: Act::Move { app, copy, stop } });
                     at_s += least + (most - least) * rng.f64();
                 }
             }

@@ -57,7 +57,7 @@ impl Default for ClusterShape {
 
 /// The declared options of one node, parsed into typed units.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Declared {
+pub(crate) struct DeclaredNodeOptions {
     pub(crate) cluster_labels: Vec<(String, String)>,
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) uplink: Option<BitsPerSecond>,
@@ -70,7 +70,7 @@ impl ClusterShape {
     ///
     /// # Errors
     /// Names the invalid field, its value and the expected value.
-    pub(crate) fn of_node(&self, cluster: usize, node: usize) -> Result<Declared, String> {
+    pub(crate) fn of_node(&self, cluster: usize, node: usize) -> Result<DeclaredNodeOptions, String> {
         let labels = |labels: &BTreeMap<String, String>| {
             let named = |text: &String| {
                 text.replace("{cluster}", &cluster.to_string()).replace("{node}", &node.to_string())
@@ -82,7 +82,7 @@ impl ClusterShape {
             read.map_err(|error| format!("clusters.{field}: {error}"))
         };
         let level = |field: &str, text: &str| {
-            let words: Vec<&str> = Level::ALL.iter().map(|level| level.word()).collect();
+            let words: Vec<&str> = Level::ALL.iter().map(|level| level.as_str()).collect();
             let error =
                 |()| format!("clusters.{field}: found {text:?}, expected one of {}", words.join(", "));
             text.parse::<Level>().map(Some).map_err(error)
@@ -90,7 +90,7 @@ impl ClusterShape {
         if !(0.0..=10_000.0).contains(&self.access_ms) {
             return Err(format!("clusters.access_ms: found {}, expected 0 to 10,000", self.access_ms));
         }
-        Ok(Declared {
+        Ok(DeclaredNodeOptions {
             cluster_labels: labels(&self.labels),
             labels: labels(&self.node_labels),
             uplink: rate("uplink", &self.uplink)?,

@@ -1,0 +1,209 @@
+//! Queries other members and merges their answers. Warnings name the members that could not be asked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use codeco_protocol::api::NodeView;
+use codeco_protocol::gossip::AppFact;
+use codeco_protocol::ids::{AppUid, ClusterName, Identity, MemberId};
+use codeco_transport::PeerConnection;
+use futures::future::join_all;
+use serde::de::DeserializeOwned;
+
+use super::fleet::{MemberFleet, matches};
+use super::naming::{QualifyNames, display_name};
+use super::views::AppSnapshot;
+use crate::acm::apps::{ask_apps, owned_by};
+use crate::acm::fleet::{ApiError, Filter};
+use crate::clock::boot_now;
+use crate::fabric::{InspectError, InspectRequest, inspect};
+use crate::swm::actor::ask;
+
+impl MemberFleet {
+    /// Returns the applications of this home and of every reachable one, with warnings for matching
+    /// applications that are missing.
+    pub(super) async fn all_apps(
+        &self,
+        filter: &Filter,
+    ) -> Result<(Vec<AppSnapshot>, Vec<String>), ApiError> {
+        let mut apps = self.apps_now().await?;
+        let (commons, now) = (&self.member.commons, boot_now());
+        let homes: Vec<(Identity, String, Vec<AppFact>)> = commons.with_views(|views| {
+            let with_apps = views.iter().filter(|view| view.apps().next().is_some());
+            with_apps
+                .map(|view| (view.identity.clone(), display_name(view), view.apps().cloned().collect()))
+                .collect()
+        });
+        let asked = homes.into_iter().map(|(identity, name, facts)| async move {
+            let age = commons.view(identity.id).map_or(0, |view| view.age(now).0 / 1_000_000);
+            let answer = match commons.link(identity.id) {
+                Some(link) => ask_apps(&link).await,
+                None => Err(format!("is not connected, and was last heard {age} s ago")),
+            };
+            (identity, name, facts, answer)
+        });
+        let mut warnings = Vec::new();
+        let mut backups: BTreeMap<AppUid, (AppSnapshot, String)> = BTreeMap::new();
+        let mut missing = Vec::new();
+        let mut answered: BTreeSet<MemberId> = BTreeSet::from([commons.own.id]);
+        let local_backups = ask(&self.home, |home, _, _| {
+            home.backups().filter_map(|(uid, copy)| Some((uid, copy.app(uid)?))).collect::<Vec<_>>()
+        });
+        let here = (
+            commons.own.clone(),
+            self.member.name.clone(),
+            Vec::new(),
+            Ok(local_backups.await.unwrap_or_default()),
+        );
+        for (identity, name, facts, answer) in join_all(asked).await.into_iter().chain([here]) {
+            match answer {
+                Ok(list) => {
+                    answered.insert(identity.id);
+                    for (uid, app) in list {
+                        let snapshot =
+                            AppSnapshot { uid, app, changes: Vec::new(), home: Some(name.clone()) };
+                        if snapshot.app.epoch.owner == identity.id {
+                            apps.push(snapshot);
+                        } else if backups
+                            .get(&uid)
+                            .is_none_or(|(known, _)| known.app.is_behind(&snapshot.app))
+                        {
+                            backups.insert(uid, (snapshot, name.clone()));
+                        }
+                    }
+                }
+                Err(why) => missing.push((identity, name, facts, why)),
+            }
+        }
+        // A home may not know yet that another one adopted its application: the higher epoch wins.
+        apps.sort_by_key(|known| (known.uid, std::cmp::Reverse(known.app.epoch)));
+        apps.dedup_by_key(|known| known.uid);
+        // A backup is shown only if the home itself is unreachable.
+        for (uid, (mut snapshot, keeper)) in backups {
+            let owner = snapshot.app.epoch.owner;
+            let is_known = answered.contains(&owner) || apps.iter().any(|known| known.uid == uid);
+            if is_known || !matches(filter, &snapshot) {
+                continue;
+            }
+            let context = &snapshot.app.spec.context;
+            warnings.push(format!(
+                "the home of {}/{} cannot be asked: shown is the copy that {keeper} keeps",
+                context.namespace, context.name
+            ));
+            snapshot.home = Some(format!("{owner} (copy at {keeper})"));
+            apps.push(snapshot);
+        }
+        for (identity, name, facts, why) in missing {
+            let lost = owned_by(filter, identity.id, &facts)
+                .filter(|app| apps.iter().all(|known| known.uid != app.uid));
+            let names: Vec<String> = lost.map(|app| format!("{}/{}", app.namespace, app.name)).collect();
+            if !names.is_empty() {
+                warnings.push(format!("home {name} of {}: {why}: not included", names.join(", ")));
+            }
+        }
+        Ok((apps, warnings))
+    }
+
+    /// Queries all matching connected nodes concurrently. Warnings name the nodes that do not answer.
+    pub(super) async fn ask_nodes<T: DeserializeOwned + QualifyNames>(
+        &self,
+        filter: &Filter,
+        request: InspectRequest,
+    ) -> (Vec<T>, Vec<String>) {
+        let mut warnings = Vec::new();
+        let mut questions = Vec::new();
+        for node in self.nodes_now(filter) {
+            if node.id == self.member.commons.own.id {
+                continue;
+            }
+            match self.member.commons.link(node.id) {
+                Some(link) => questions.push(ask_one(link, node, &request)),
+                None => warnings
+                    .push(format!("node {}/{} is not connected: not included", node.cluster, node.name)),
+            }
+        }
+        let mut items = Vec::new();
+        for answer in join_all(questions).await {
+            match answer {
+                Ok(list) => items.extend::<Vec<T>>(list),
+                Err(warning) => warnings.push(warning),
+            }
+        }
+        (items, warnings)
+    }
+
+    /// Queries the leads of all matching clusters concurrently. Warnings name the clusters without an answer.
+    pub(super) async fn ask_leads<T: DeserializeOwned>(
+        &self,
+        filter: &Filter,
+        request: &InspectRequest,
+    ) -> (Vec<T>, Vec<String>) {
+        let clusters: BTreeSet<ClusterName> =
+            self.nodes_now(filter).into_iter().map(|node| node.cluster).collect();
+        let questions = clusters.into_iter().map(|cluster| async move {
+            let Some(lead) = self.lead_of(&cluster) else {
+                return Err(format!("cluster {cluster} has no lead: not included"));
+            };
+            let answer = self.inspect_node(lead, request.clone()).await;
+            let answer = answer.map_err(|error| format!("the lead of cluster {cluster}: {error}"))?;
+            serde_json::from_slice(&answer).map_err(|error| format!("the lead of cluster {cluster}: {error}"))
+        });
+        let (mut items, mut warnings) = (Vec::new(), Vec::new());
+        for answer in join_all(questions).await {
+            match answer {
+                Ok(item) => items.push(item),
+                Err(warning) => warnings.push(warning),
+            }
+        }
+        (items, warnings)
+    }
+
+    /// Queries a node, which may be this member.
+    pub(super) async fn inspect_node(
+        &self,
+        id: MemberId,
+        request: InspectRequest,
+    ) -> Result<Vec<u8>, InspectError> {
+        let commons = &self.member.commons;
+        if id == commons.own.id {
+            let inspector = commons
+                .inspector
+                .get()
+                .ok_or_else(|| InspectError::Unreachable("is still starting".into()))?;
+            return inspector.answer(&commons.own, request).await.map_err(InspectError::Refused);
+        }
+        let link = commons.link(id).ok_or_else(|| InspectError::Unreachable("is not connected".into()))?;
+        inspect(&link, &request).await
+    }
+
+    /// Returns this member's own `items` with fleet-wide names, or nothing if the filter excludes this
+    /// member.
+    pub(super) fn local_items<T: QualifyNames>(&self, filter: &Filter, mut items: Vec<T>) -> Vec<T> {
+        match self.member.commons.own.cluster() {
+            None if filter.cluster.is_none() && filter.node.is_none() => items,
+            None => Vec::new(),
+            Some(cluster) => {
+                let of_cluster = filter.cluster.as_ref().is_none_or(|wanted| wanted == cluster);
+                let of_node = filter.node.as_ref().is_none_or(|node| node.as_str() == self.member.name);
+                if !of_cluster || !of_node {
+                    return Vec::new();
+                }
+                items.iter_mut().for_each(|item| item.qualify_names(cluster, &self.member.name));
+                items
+            }
+        }
+    }
+}
+
+async fn ask_one<T: DeserializeOwned + QualifyNames>(
+    link: Arc<PeerConnection>,
+    node: NodeView,
+    request: &InspectRequest,
+) -> Result<Vec<T>, String> {
+    let name = format!("{}/{}", node.cluster, node.name);
+    let bytes = inspect(&link, request).await.map_err(|e| format!("node {name}: {e}: not included"))?;
+    let mut items: Vec<T> = serde_json::from_slice(&bytes)
+        .map_err(|e| format!("node {name}: its answer cannot be read ({e}): not included"))?;
+    items.iter_mut().for_each(|item| item.qualify_names(&node.cluster, node.name.as_str()));
+    Ok(items)
+}

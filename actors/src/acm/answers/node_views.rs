@@ -1,0 +1,217 @@
+//! API views of nodes and clusters.
+
+use std::collections::BTreeMap;
+
+use codeco_membership::{Liveness, View};
+use codeco_protocol::api::{
+    ClusterStatus, ClusterView, Condition, ConditionStatus, ElectorateView, NodeStatus, NodeView, VoterView,
+};
+use codeco_protocol::gossip::{BrakeFact, ElectorateFact};
+use codeco_protocol::ids::{ClusterName, NodeName};
+use codeco_protocol::messages::NodeFacts;
+use codeco_protocol::resources::{PODS, Resources};
+use codeco_protocol::units::{BootTime, WallTime};
+
+use super::views::count;
+use crate::clock::wall_now;
+use crate::fabric::SharedState;
+
+/// Returns the liveness of a member. This member itself is always alive.
+pub(super) fn liveness(commons: &SharedState, view: &View) -> Option<Liveness> {
+    if view.identity == commons.own { Some(Liveness::Alive) } else { commons.liveness(view.identity.id) }
+}
+
+/// Builds the API view of a node from the node's own report, including the age of that report.
+pub(super) fn node_view(commons: &SharedState, view: &View, now: BootTime) -> Option<NodeView> {
+    let cluster = view.identity.cluster()?.clone();
+    let member = view.member()?;
+    let name = NodeName::new(member.name.clone()).ok()?;
+    let age_ms = view.age(now).0 / 1_000;
+    let liveness = liveness(commons, view);
+    let status = match liveness {
+        Some(Liveness::Alive | Liveness::Suspect) if member.cut_off => NodeStatus::CutOff,
+        Some(Liveness::Alive | Liveness::Suspect) if member.node.is_none() => NodeStatus::Joining,
+        Some(Liveness::Alive | Liveness::Suspect) if member.not_ready.is_none() => NodeStatus::Ready,
+        Some(Liveness::Alive | Liveness::Suspect) => NodeStatus::NotReady,
+        Some(Liveness::Dead | Liveness::Left) | None => NodeStatus::Unknown,
+    };
+    let facts = member.node.as_ref();
+    let (capacity, free) = facts.map_or_else(
+        || (Resources::default(), Resources::default()),
+        |facts| (facts.capacity.clone(), facts.free.clone()),
+    );
+    let ready = status == NodeStatus::Ready;
+    let message = match (&member.not_ready, status) {
+        (_, NodeStatus::Unknown) => format!("has not been heard for {} s", age_ms / 1_000),
+        (Some(why), _) => why.clone(),
+        (None, _) => "holds a lease of its lead".into(),
+    };
+    let mut conditions = vec![Condition {
+        kind: "Ready".into(),
+        status: match status {
+            NodeStatus::Ready => ConditionStatus::True,
+            NodeStatus::Unknown => ConditionStatus::Unknown,
+            _ => ConditionStatus::False,
+        },
+        reason: format!("{status:?}"),
+        message,
+        last_transition_time: member.started,
+    }];
+    let expired = member.certificate_expires < wall_now();
+    if expired {
+        conditions.push(Condition {
+            kind: "CertificateExpired".into(),
+            status: ConditionStatus::True,
+            reason: "RenewOnly".into(),
+            message: "its certificate has expired: it may only renew it".into(),
+            last_transition_time: member.certificate_expires,
+        });
+    }
+    conditions.extend(super::certs::conditions(commons, view));
+    conditions.extend(facts.and_then(|facts| maintenance_condition(facts, &cluster, member.started)));
+    conditions.extend(facts.and_then(|facts| full_condition(facts, member.started)));
+    Some(NodeView {
+        name,
+        cluster,
+        id: view.identity.id,
+        ready,
+        status,
+        lead: member.lead == Some(view.identity.id),
+        used: capacity.minus(&free),
+        capacity,
+        free,
+        replicas: count(view.replicas()),
+        version: member.version.clone(),
+        incarnation: facts.map(|facts| facts.incarnation),
+        certificate_expires: Some(member.certificate_expires),
+        address: member.address.map(|address| address.to_string()),
+        age_ms,
+        conditions,
+        labels: facts.map(|facts| facts.labels.iter().cloned().collect()).unwrap_or_default(),
+        facts: crate::mdm::fact_views(view, now),
+    })
+}
+
+/// Returns the condition `Full` if less than 2 % of a node's CPU, memory or pods are free.
+fn full_condition(facts: &NodeFacts, since: WallTime) -> Option<Condition> {
+    let amounts = |of: &Resources| [of.cpu.0, of.memory.0, of.extended.get(PODS).copied().unwrap_or(0)];
+    let all = ["cpu", "memory", PODS].into_iter().zip(amounts(&facts.free)).zip(amounts(&facts.capacity));
+    let short: Vec<&str> = all
+        .filter(|((_, free), capacity)| *free < capacity.div_ceil(50))
+        .map(|((name, _), _)| name)
+        .collect();
+    (!short.is_empty()).then(|| Condition {
+        kind: "Full".into(),
+        status: ConditionStatus::True,
+        reason: "NoRoomLeft".into(),
+        message: format!("less than 2 % are free of: {}", short.join(", ")),
+        last_transition_time: since,
+    })
+}
+
+/// Returns the condition of a node that an operator has cordoned or is draining.
+fn maintenance_condition(facts: &NodeFacts, cluster: &ClusterName, since: WallTime) -> Option<Condition> {
+    let kind = if facts.draining { "Draining" } else { "Cordoned" };
+    facts.cordoned.then(|| cordon_condition(kind, &format!("{cluster}/{}", facts.name), since))
+}
+
+/// Returns the condition of a node or cluster that accepts no new work until it is uncordoned.
+pub(super) fn cordon_condition(kind: &str, place: &str, since: WallTime) -> Condition {
+    Condition {
+        kind: kind.into(),
+        status: ConditionStatus::True,
+        reason: "OrderedByOperator".into(),
+        message: format!("it takes no new work until `codeco uncordon {place}`"),
+        last_transition_time: since,
+    }
+}
+
+/// Builds the API views of all clusters, including those of which only nodes are known and no lead.
+pub(super) fn cluster_views(commons: &SharedState, nodes: &[NodeView], now: BootTime) -> Vec<ClusterView> {
+    let mut rows: BTreeMap<ClusterName, ClusterView> = BTreeMap::new();
+    let own = commons.own_view(now);
+    commons.with_views(|views| {
+        for view in views.iter().chain(std::iter::once(&own)) {
+            let Some(fact) = view.cluster() else { continue };
+            if view.identity.cluster() != Some(&fact.cluster)
+                || rows.get(&fact.cluster).is_some_and(|known| known.term >= fact.term.number)
+            {
+                continue;
+            }
+            let alive = matches!(liveness(commons, view), Some(Liveness::Alive | Liveness::Suspect));
+            let status = match (alive, fact.ready && fact.nodes_ready == fact.nodes) {
+                (false, _) => ClusterStatus::NoLead,
+                (true, true) => ClusterStatus::Ready,
+                (true, false) => ClusterStatus::Degraded,
+            };
+            rows.insert(
+                fact.cluster.clone(),
+                ClusterView {
+                    name: fact.cluster.clone(),
+                    lead: Some(fact.lead.clone()),
+                    term: fact.term.number,
+                    electorate: view.electorate().map(|electorate| electorate_view(electorate, nodes)),
+                    nodes_ready: fact.nodes_ready,
+                    nodes: fact.nodes,
+                    capacity: fact.capacity.clone(),
+                    free: fact.free.clone(),
+                    replicas: fact.mandates,
+                    status,
+                    conditions: view
+                        .brake()
+                        .map(|brake| brake_condition(&fact.cluster, brake))
+                        .into_iter()
+                        .collect(),
+                    age_ms: view.age(now).0 / 1_000,
+                },
+            );
+        }
+    });
+    for node in nodes {
+        rows.entry(node.cluster.clone()).or_insert_with(|| ClusterView {
+            name: node.cluster.clone(),
+            lead: None,
+            term: 0,
+            electorate: None,
+            nodes_ready: 0,
+            nodes: 0,
+            capacity: Resources::default(),
+            free: Resources::default(),
+            replicas: 0,
+            status: ClusterStatus::NoLead,
+            conditions: Vec::new(),
+            age_ms: node.age_ms,
+        });
+    }
+    // Without a lead the node counts are missing or stale, so count the nodes here.
+    for row in rows.values_mut().filter(|row| row.status == ClusterStatus::NoLead) {
+        let own = || nodes.iter().filter(|node| node.cluster == row.name);
+        (row.nodes_ready, row.nodes) = (count(own().filter(|node| node.ready)), row.nodes.max(count(own())));
+    }
+    rows.into_values().collect()
+}
+
+fn brake_condition(cluster: &ClusterName, fact: &BrakeFact) -> Condition {
+    Condition {
+        kind: "Braked".into(),
+        status: ConditionStatus::True,
+        reason: "MostNodesMissing".into(),
+        message: format!(
+            "{} of {} nodes went missing at once: {} replicas wait for them, until enough are back or an operator says \
+             `codeco brake release {cluster}`",
+            fact.missing, fact.of, fact.held
+        ),
+        last_transition_time: fact.since,
+    }
+}
+
+fn electorate_view(fact: &ElectorateFact, nodes: &[NodeView]) -> ElectorateView {
+    let name = |id| nodes.iter().find(|node| node.id == id).map(|node| node.name.to_string());
+    let voters = fact.voters.iter().map(|voter| VoterView {
+        node: name(voter.member).unwrap_or_else(|| voter.member.to_string()),
+        incarnation: voter.life,
+        witness: voter.witness,
+        answers: voter.answers,
+    });
+    ElectorateView { version: fact.version, voters: voters.collect() }
+}

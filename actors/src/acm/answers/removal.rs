@@ -1,0 +1,213 @@
+//! Permanent removal of nodes and clusters.
+
+use codeco_membership::Liveness;
+use codeco_protocol::api::codes;
+use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
+
+use super::fleet::{MemberFleet, error};
+use crate::acm::fleet::{ApiError, Filter};
+use crate::fabric::{InspectError, InspectRequest, inspect};
+
+impl MemberFleet {
+    /// Asks a node to leave. The node checks that it has no copies left and announces its departure, so that
+    /// no member waits for a timeout.
+    pub(super) async fn leave(&self, cluster: &ClusterName, node: &NodeName) -> Result<(), ApiError> {
+        let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
+        let object = Some(format!("node/{name}"));
+        if let Some(why) = majority_loss(&self.voters_of(cluster), id) {
+            let next = "`codeco get clusters` shows who votes: let the lead take in another voter first, or add a node; \
+                        nothing was changed";
+            return Err(error(409, codes::NODE_NOT_LEFT, object, format!("node {name}: {why}"), next));
+        }
+        match self.ask_member(id, InspectRequest::Leave).await {
+            Ok(_) => Ok(()),
+            Err(InspectError::Refused(why)) => {
+                let next = format!("codeco drain {name}; nothing was changed");
+                Err(error(409, codes::NODE_NOT_LEFT, object, format!("node {name}: {why}"), &next))
+            }
+            Err(InspectError::Unreachable(why)) => {
+                let message = format!("node {name} {why}");
+                let next = "one that is gone already is removed by `codeco node forget`";
+                Err(error(503, codes::NODE_UNREACHABLE, object, message, next))
+            }
+        }
+    }
+
+    /// Removes a node: first from the lead's journal, then from every reachable member.
+    pub(super) async fn forget(
+        &self,
+        cluster: &ClusterName,
+        node: &NodeName,
+        forced: bool,
+    ) -> Result<Vec<String>, ApiError> {
+        let (id, name) = self.find_node_by(&format!("{cluster}/{node}"), |node| u64::MAX - node.age_ms)?;
+        let object = Some(format!("node/{name}"));
+        let refused = |why: String, next: &str| {
+            error(409, codes::NODE_NOT_FORGOTTEN, object.clone(), format!("node {name}: {why}"), next)
+        };
+        let stop = "stop its agent first, and let it be missed; nothing was changed";
+        if matches!(self.member.commons.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
+            return Err(refused("it still answers".into(), stop));
+        }
+        let lead = self.lead_of(cluster).ok_or_else(|| {
+            let why = format!("nobody is known to lead cluster {cluster}");
+            refused(why, "ask again when `codeco get clusters` shows a lead; nothing was changed")
+        })?;
+        match self.ask_member(lead, InspectRequest::Unenrol { node: id, forced }).await {
+            Ok(_) => {}
+            Err(InspectError::Refused(why)) => {
+                let next = if forced {
+                    "nothing was changed"
+                } else {
+                    "wait for its lease to end, or, if you know that nothing of it runs any more, use --force; nothing was \
+                     changed"
+                };
+                return Err(refused(why, next));
+            }
+            Err(InspectError::Unreachable(why)) => {
+                let next = "only the lead can strike it out; ask again: doing so twice changes nothing";
+                let message = format!("the lead of cluster {cluster} {why}");
+                return Err(error(503, codes::NODE_UNREACHABLE, object, message, next));
+            }
+        }
+        let mut warnings = Vec::new();
+        let filter = Filter { cluster: Some(cluster.clone()), ..Filter::default() };
+        let others = self.nodes_now(&filter).into_iter().filter(|other| other.id != id);
+        for other in others {
+            if let Err(why) = self.ask_member(other.id, InspectRequest::Forget(id)).await {
+                let who = format!("{}/{}", other.cluster, other.name);
+                warnings.push(format!("node {who} {why}: it may tell of {name} again; forget it again then"));
+            }
+        }
+        // This member goes last, because names are resolved here.
+        if let Err(why) = self.ask_member(self.member.commons.own.id, InspectRequest::Forget(id)).await {
+            warnings.push(format!("this member itself {why}"));
+        }
+        Ok(warnings)
+    }
+
+    /// Removes all nodes of a cluster. No lead is left to unenrol them, so the other members just forget
+    /// them.
+    pub(super) async fn forget_all_of(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {
+        let (commons, object) = (&self.member.commons, Some(format!("cluster/{cluster}")));
+        let (gone, others): (Vec<_>, Vec<_>) =
+            self.nodes_now(&Filter::default()).into_iter().partition(|node| node.cluster == cluster);
+        let answers = |id| {
+            id == commons.own.id || matches!(commons.liveness(id), Some(Liveness::Alive | Liveness::Suspect))
+        };
+        if let Some(node) = gone.iter().find(|node| answers(node.id)) {
+            let message = format!("node {cluster}/{} still answers", node.name);
+            let next = "stop its agents first, and let them be missed; nothing was changed";
+            return Err(error(409, codes::NODE_NOT_FORGOTTEN, object, message, next));
+        }
+        if gone.is_empty() {
+            let message = format!("no node of cluster {cluster} is known here");
+            return Err(error(
+                404,
+                codes::MEMBER_NOT_FOUND,
+                object,
+                message,
+                "`codeco get clusters` lists them",
+            ));
+        }
+        self.declare_cluster_lost(cluster.clone()).await?;
+        // Leads must forget the nodes too, because they forward their views of other clusters.
+        let leads = others.iter().filter(|node| node.lead && node.id != commons.own.id && answers(node.id));
+        let leads = leads.map(|node| (node.id, format!("node {}/{}", node.cluster, node.name)));
+        let (gone, cluster) = (&gone, &cluster);
+        let forget = |(member, who): (MemberId, String)| async move {
+            for node in gone {
+                if let Err(why) = self.ask_member(member, InspectRequest::Forget(node.id)).await {
+                    return Some(format!("{who} {why}: it may go on listing cluster {cluster}"));
+                }
+            }
+            None
+        };
+        let all: Vec<_> = leads.chain([(commons.own.id, "this member".to_owned())]).map(forget).collect();
+        Ok(futures::future::join_all(all).await.into_iter().flatten().collect())
+    }
+
+    /// Returns the voters of a cluster as its lead reports them, each with `true` if it is alive.
+    fn voters_of(&self, cluster: &ClusterName) -> Vec<(MemberId, bool)> {
+        let commons = &self.member.commons;
+        // This member may be the lead, and its own view is not among the views of the others.
+        let own = commons.own_view(crate::clock::boot_now());
+        let voters = commons.with_views(|views| {
+            let of_cluster =
+                views.iter().chain([&own]).filter(|view| view.identity.cluster() == Some(cluster));
+            let facts = of_cluster.filter_map(|view| {
+                let fact = view.electorate()?;
+                (fact.term.owner == view.identity.id).then_some(fact)
+            });
+            let voters = facts.max_by_key(|fact| fact.term).map(|fact| fact.voters.clone());
+            voters.unwrap_or_default().into_iter().map(|voter| voter.member).collect::<Vec<_>>()
+        });
+        let alive = |member| member == commons.own.id || commons.liveness(member) == Some(Liveness::Alive);
+        voters.into_iter().map(|member| (member, alive(member))).collect()
+    }
+
+    /// Returns the lead of a cluster according to the views of its members.
+    pub(super) fn lead_of(&self, cluster: &ClusterName) -> Option<MemberId> {
+        let commons = &self.member.commons;
+        let own = &commons.own;
+        let of_views = commons.with_views(|views| {
+            let facts = views.iter().filter(|view| view.identity.cluster() == Some(cluster));
+            let facts = facts.filter_map(|view| Some((view.cluster()?.term, view.identity.id)));
+            facts.max()
+        });
+        // This member may be the lead, and it stores no view of itself.
+        let leads = own.cluster() == Some(cluster) && self.member.fact().lead == Some(own.id);
+        if leads { Some(own.id) } else { of_views.map(|(_, lead)| lead) }
+    }
+
+    /// Queries a member, which may be this one.
+    pub(super) async fn ask_member(
+        &self,
+        member: MemberId,
+        request: InspectRequest,
+    ) -> Result<Vec<u8>, InspectError> {
+        let commons = &self.member.commons;
+        if member == commons.own.id {
+            let starting = || InspectError::Unreachable("is still starting".into());
+            let inspector = commons.inspector.get().ok_or_else(starting)?;
+            return inspector.answer(&commons.own, request).await.map_err(InspectError::Refused);
+        }
+        let link =
+            commons.link(member).ok_or_else(|| InspectError::Unreachable("it is not connected".into()))?;
+        inspect(&link, &request).await
+    }
+}
+
+/// Returns a message if the voters that are alive would no longer be a majority once `member` has left.
+fn majority_loss(voters: &[(MemberId, bool)], member: MemberId) -> Option<String> {
+    if !voters.iter().any(|(voter, _)| *voter == member) {
+        return None;
+    }
+    let left = voters.iter().filter(|(voter, alive)| *alive && *voter != member).count();
+    (2 * left <= voters.len()).then(|| {
+        format!(
+            "it votes for the lead of its cluster, and the {left} of {} voters that would be left are no majority",
+            voters.len()
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn voter_may_leave_only_while_the_others_are_a_majority() {
+        let voters = |alive: &[bool]| -> Vec<(MemberId, bool)> {
+            alive.iter().enumerate().map(|(at, alive)| (MemberId(at as u128), *alive)).collect()
+        };
+        let first = MemberId(0);
+        assert_eq!(majority_loss(&voters(&[true, true, true]), first), None);
+        let two = majority_loss(&voters(&[true, true, false]), first).unwrap();
+        assert!(two.contains("the 1 of 3 voters"), "{two}");
+        assert!(majority_loss(&voters(&[true]), first).is_some(), "the only one");
+        assert!(majority_loss(&voters(&[true, true]), first).is_some(), "of two both are needed");
+        assert_eq!(majority_loss(&voters(&[true]), MemberId(7)), None, "who does not vote is not needed");
+        assert_eq!(majority_loss(&voters(&[true, true, true, true, false]), first), None);
+    }
+}

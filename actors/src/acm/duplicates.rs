@@ -1,0 +1,162 @@
+//! Detects replicas that must run only once but run twice. This happens after a wrong assertion by an
+//! operator, or when two partitioned homes accepted the same name. Copies are counted by replica name, from
+//! the reports of their nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use codeco_membership::{Liveness, View};
+use codeco_placement::home::{App, Home};
+use codeco_protocol::api::{Condition, ConditionStatus, EventType};
+use codeco_protocol::ids::{AppName, Namespace, ServiceName};
+use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
+use codeco_protocol::workload::PartitionPolicy;
+
+use super::answers::{display_name, tracking_failure};
+use crate::clock::{boot_now, wall_now};
+use crate::evidence::NewEvent;
+use crate::fabric::SharedState;
+use crate::process::{Member, Metric, MetricKind};
+
+/// Interval between scans.
+const SCAN_INTERVAL: Micros = Micros::from_secs(1);
+/// Time for which two copies must be seen before they are reported. After a move or a crash, the report of
+/// the old copy's end may arrive later than that of the new copy.
+const CONFIRM_AFTER: Micros = Micros::from_secs(4);
+
+/// A replica by name.
+type Name = (Namespace, AppName, ServiceName, u32);
+
+#[derive(Debug)]
+struct Duplicate {
+    /// The nodes and fencing tokens of the copies, as text for users.
+    copies: String,
+    first_seen: BootTime,
+    /// Set once the duplicate is confirmed.
+    since: Option<WallTime>,
+}
+
+/// Replicas that run twice, among the applications that a member owns or keeps backups of.
+#[derive(Debug, Default)]
+pub struct DuplicateReplicas(Mutex<(BootTime, BTreeMap<Name, Duplicate>)>);
+
+impl DuplicateReplicas {
+    fn state(&self) -> MutexGuard<'_, (BootTime, BTreeMap<Name, Duplicate>)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Scans if a scan is due, and emits an event for each newly confirmed duplicate.
+    pub(super) fn scan(&self, member: &Member, home: &Home) {
+        let (now, mut state) = (boot_now(), self.state());
+        let (due, known) = &mut *state;
+        if now < *due {
+            return;
+        }
+        *due = now + SCAN_INTERVAL;
+        let found = fenced_twice(&member.commons, home, now);
+        known.retain(|name, double| found.get(name) == Some(&double.copies));
+        for (name, copies) in found {
+            let object = format!("{}/{}-{}", name.1, name.2, name.3);
+            let double = known.entry(name).or_insert(Duplicate { copies, first_seen: now, since: None });
+            if double.since.is_none() && now.since(double.first_seen) >= CONFIRM_AFTER {
+                double.since = Some(wall_now());
+                let message = format!("may run once only, and runs {}", double.copies);
+                let (kind, reason, object_kind) = (EventType::Warning, "RunsTwice", "Replica");
+                member.events.record(NewEvent { kind, reason, object_kind, object, message });
+            }
+        }
+    }
+
+    /// The condition of an application, while a replica of it runs twice.
+    pub(super) fn condition(&self, namespace: &Namespace, app: &AppName) -> Option<Condition> {
+        let state = self.state();
+        let of_app = state
+            .1
+            .iter()
+            .filter(|(name, double)| (&name.0, &name.1) == (namespace, app) && double.since.is_some());
+        let (since, messages): (Vec<_>, Vec<_>) = of_app
+            .map(|(name, double)| (double.since, format!("{}-{} runs {}", name.2, name.3, double.copies)))
+            .unzip();
+        Some(Condition {
+            kind: "RunsTwice".into(),
+            status: ConditionStatus::True,
+            reason: "TwoCopies".into(),
+            message: messages.join("; "),
+            last_transition_time: since.into_iter().flatten().min()?,
+        })
+    }
+
+    /// Returns a metric with one sample for each duplicate.
+    pub fn metric(&self) -> Metric {
+        let state = self.state();
+        let counted = state.1.iter().filter(|(_, double)| double.since.is_some());
+        let samples = counted.map(|((namespace, app, service, index), double)| {
+            let labels = vec![
+                ("app_namespace", namespace.to_string()),
+                ("app", app.to_string()),
+                ("app_replica", format!("{service}-{index}")),
+                ("copies", double.copies.clone()),
+            ];
+            (labels, 1.0)
+        });
+        Metric {
+            name: "replica_runs_twice",
+            help: "Replicas that may run once only and run twice, one sample for each.",
+            kind: MetricKind::Gauge,
+            samples: samples.collect(),
+        }
+    }
+}
+
+fn fenced_services(app: &App) -> impl Iterator<Item = &ServiceName> {
+    app.spec.services.iter().filter(|s| s.spec.partition == PartitionPolicy::Fence).map(|s| &s.name)
+}
+
+fn fenced_twice(commons: &SharedState, home: &Home, now: BootTime) -> BTreeMap<Name, String> {
+    let own: BTreeMap<_, _> = home.apps().filter(|(_, app)| fenced_services(app).next().is_some()).collect();
+    // A hub has views of all nodes, so it also checks applications whose home is an agent.
+    let kept: BTreeMap<_, _> =
+        home.backups().filter(|(_, copy)| copy.adoption.fenced && commons.own.is_hub()).collect();
+    if own.is_empty() && kept.is_empty() {
+        return BTreeMap::new();
+    }
+    let is_fenced = |uid, service: &ServiceName| {
+        let copy = kept.get(&uid).and_then(|copy| copy.app(uid));
+        own.get(&uid)
+            .copied()
+            .or(copy.as_ref())
+            .is_some_and(|app| fenced_services(app).any(|name| name == service))
+    };
+    let own_view = commons.own_view(now);
+    commons.with_views(|views| {
+        let is_heard = |view: &&View| commons.liveness(view.identity.id) == Some(Liveness::Alive);
+        let mut running: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for view in
+            views.iter().filter(is_heard).chain([&own_view]).filter(|view| !has_tracking_failure(view))
+        {
+            for fact in view
+                .replicas()
+                .filter(|fact| (fact.state.held, fact.state.run) == (HeldPhase::Committed, RunPhase::Ready))
+            {
+                let name = (&fact.namespace, &fact.app, &fact.replica.service, fact.replica.index);
+                running.entry(name).or_default().push((view, fact));
+            }
+        }
+        running.retain(|name, copies| {
+            copies.len() > 1 && copies.iter().any(|(_, fact)| is_fenced(fact.replica.app, name.2))
+        });
+        let described = running.into_iter().map(|((namespace, app, service, index), copies)| {
+            let places: BTreeSet<String> = copies
+                .iter()
+                .map(|(view, fact)| format!("on {} under token {}", display_name(view), fact.token))
+                .collect();
+            ((namespace.clone(), app.clone(), service.clone(), index), Vec::from_iter(places).join(" and "))
+        });
+        described.collect()
+    })
+}
+
+fn has_tracking_failure(view: &View) -> bool {
+    view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?)).is_some()
+}

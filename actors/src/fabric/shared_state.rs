@@ -1,0 +1,650 @@
+//! The state of the fleet that the actors of a process share. Locks are small, held briefly, and never held
+//! across an await.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
+
+use codeco_membership::spread::lazy_push::MapRequests;
+use codeco_membership::spread::maps::{self, concerns_all, is_behind};
+use codeco_membership::spread::pacing::Pacing;
+use codeco_membership::spread::sender::{GossipSource, Outgoing};
+use codeco_membership::{Liveness, OwnState, Signer, StateError, View, Views};
+use codeco_protocol::coordinate::Coordinate;
+use codeco_protocol::gossip::{Delta, Fact, FactKey, Hint, MapVersion, SealedDelta};
+use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::units::BootTime;
+use codeco_session::Sessions;
+use codeco_transport::{PeerConnection, Transport};
+use tokio::sync::{mpsc, watch};
+
+use super::counters::GossipCounters;
+use super::inspect::Inspector;
+use crate::clock::boot_now;
+use crate::swm::router::ControlRouter;
+
+/// Maximum number of members whose network coordinates are stored.
+const POINTS_MAX: usize = 8_192;
+/// Maximum number of removed members that are remembered.
+const FORGOTTEN_MAX: usize = 4_096;
+
+/// A connection to a member.
+#[derive(Debug, Clone)]
+pub struct PeerLink {
+    /// The connection.
+    pub connection: Arc<PeerConnection>,
+    /// Queue of messages for the connection's gossip stream.
+    pub(super) outbox: mpsc::Sender<Outgoing>,
+    /// The connection's tasks; aborted when the last reference is dropped.
+    pub tasks: Arc<tokio_util::task::AbortOnDropHandle<()>>,
+}
+
+/// The state that the actors of a process share: own facts, views of other members, liveness and connections.
+pub struct SharedState {
+    /// This member's identity.
+    pub own: Identity,
+    /// The endpoint.
+    pub transport: Transport,
+    /// Routes control messages to and from the cores.
+    pub router: Arc<ControlRouter>,
+    /// Actor sessions.
+    pub sessions: Sessions,
+    /// Answers other members' inspection requests about this process.
+    pub inspector: OnceLock<Arc<dyn Inspector>>,
+    /// Counters of the gossip sent to other members.
+    pub sent: GossipCounters,
+    state: Mutex<OwnState>,
+    /// Latest version of this member's own facts. `flushed_version` is the version released for sending to
+    /// peers.
+    written_version: watch::Sender<u64>,
+    urgent_flush_pacing: Mutex<Pacing>,
+    flushed_version: watch::Sender<u64>,
+    views: RwLock<Views>,
+    /// Sequence number of the latest change to a view of a member of this cluster.
+    cluster_view_changes: watch::Sender<u64>,
+    /// Log of the changes to the fact maps of this cluster's members. `address_changes` counts possible
+    /// changes of the addresses at which members can be dialled.
+    map_change_log: Mutex<maps::MapChangeLog>,
+    address_changes: watch::Sender<u64>,
+    /// Counts changes to the knowledge of clusters and their members: liveness, connections, and facts that
+    /// concern more than their owner.
+    fleet_changes: watch::Sender<u64>,
+    liveness: RwLock<BTreeMap<MemberId, (Identity, Liveness)>>,
+    /// The open connections. Copy-on-write, so a reader keeps a consistent snapshot.
+    links: RwLock<Arc<BTreeMap<MemberId, PeerLink>>>,
+    /// Members that relay for this one, the best first.
+    relays: RwLock<Vec<MemberId>>,
+    /// Addresses of members of other clusters, learned from hints.
+    pub(super) foreign: Mutex<super::foreign::ForeignAddresses>,
+    /// Pending and completed round-trip measurements.
+    pub(super) echoes: Mutex<super::echo::Echoes>,
+    /// True if this member is the home of any application, and so must reach all clusters.
+    home: AtomicBool,
+    /// True if this member's home has a service with one replica per node, and so needs the list of all
+    /// nodes.
+    pub(crate) home_wants_nodes: AtomicBool,
+    /// This member's network coordinate, once known. `link_changes` counts connections opened and closed.
+    own_point: watch::Sender<Option<Coordinate>>,
+    link_changes: watch::Sender<u64>,
+    /// Outstanding requests for other members' fact maps, with the peer that was asked.
+    map_requests: Mutex<MapRequests>,
+    /// Network coordinates of other members, each received directly from its owner.
+    points: RwLock<BTreeMap<MemberId, Coordinate>>,
+    /// Members that were removed permanently.
+    forgotten: Mutex<BTreeSet<MemberId>>,
+    /// Public keys of members whose facts were forwarded by other members.
+    keys: Mutex<BTreeMap<MemberId, Vec<u8>>>,
+}
+
+/// Raises `number` to `to`. It never decreases, whatever the order of concurrent callers.
+fn raise(number: &watch::Sender<u64>, to: u64) {
+    number.send_if_modified(|known| std::mem::replace(known, to.max(*known)) < to);
+}
+
+/// Maximum number of cached public keys. An evicted key is requested again.
+const KEYS_MAX: usize = 8_192;
+
+/// The reason why signed facts were rejected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum LearnError {
+    /// The delta does not continue from the stored version.
+    State(StateError),
+    /// The owner's key is not known here, so its facts must be resent from the beginning.
+    NoKey,
+    /// The facts are not validly signed by their owner.
+    Forged(String),
+}
+
+impl std::fmt::Debug for SharedState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Commons({})", self.own)
+    }
+}
+
+impl SharedState {
+    /// Creates an empty state. `incarnation` must be higher than in any earlier life of this member.
+    #[must_use]
+    pub fn new(
+        transport: Transport,
+        post: Arc<ControlRouter>,
+        sessions: Sessions,
+        incarnation: u64,
+    ) -> Arc<Self> {
+        let (own, credentials) = (transport.identity(), transport.credentials());
+        let signer = Signer {
+            domain: transport.trust().domain().to_string(),
+            owner: own.clone(),
+            sign: Arc::new(move |text| credentials.sign(text)),
+        };
+        Arc::new(Self {
+            own,
+            transport,
+            router: post,
+            sessions,
+            inspector: OnceLock::new(),
+            sent: GossipCounters::default(),
+            state: Mutex::new(OwnState::signed(incarnation, signer)),
+            written_version: watch::Sender::new(0),
+            urgent_flush_pacing: Mutex::default(),
+            flushed_version: watch::Sender::new(0),
+            views: RwLock::new(Views::default()),
+            cluster_view_changes: watch::Sender::new(0),
+            map_change_log: Mutex::default(),
+            address_changes: watch::Sender::new(0),
+            fleet_changes: watch::Sender::new(0),
+            liveness: RwLock::new(BTreeMap::new()),
+            links: RwLock::default(),
+            relays: RwLock::default(),
+            foreign: Mutex::default(),
+            echoes: Mutex::default(),
+            home: AtomicBool::new(false),
+            home_wants_nodes: AtomicBool::new(false),
+            own_point: watch::Sender::new(None),
+            link_changes: watch::Sender::new(0),
+            map_requests: Mutex::default(),
+            points: RwLock::default(),
+            forgotten: Mutex::default(),
+            keys: Mutex::default(),
+        })
+    }
+
+    /// Returns the incarnation of this member's own fact map.
+    pub(super) fn incarnation(&self) -> u64 {
+        self.state().mark().incarnation
+    }
+
+    fn state(&self) -> MutexGuard<'_, OwnState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes this member's own facts; peers receive the change at the next flush. Returns `true` if
+    /// anything changed.
+    pub fn publish(&self, change: impl FnOnce(&mut OwnState)) -> bool {
+        let (before, version) = {
+            let mut state = self.state();
+            let before = state.version();
+            change(&mut state);
+            (before, state.version())
+        };
+        raise(&self.written_version, version);
+        before != version
+    }
+
+    /// Sends the published facts to peers at once, for changes that block further progress.
+    pub fn flush_facts(&self) {
+        raise(&self.flushed_version, *self.written_version.borrow());
+    }
+
+    /// Like `flush_facts`, but rate-limited. For changes that a user or peer is waiting for.
+    pub fn flush_facts_soon(&self) {
+        let mut hurried = self.urgent_flush_pacing.lock().unwrap_or_else(PoisonError::into_inner);
+        if hurried.may_hurry(boot_now(), self.size()) {
+            self.flush_facts();
+        }
+    }
+
+    /// Returns the number of known members, dead or alive.
+    fn size(&self) -> usize {
+        self.liveness.read().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
+    /// Flushes published facts in a loop, at a rate that depends on the size of the cluster.
+    pub(super) async fn run_paced_flush(self: Arc<Self>) {
+        let (mut written, mut pacing) = (self.written_version.subscribe(), Pacing::default());
+        // Start by flushing the facts that were published before this task began.
+        written.mark_changed();
+        while written.changed().await.is_ok() {
+            if *written.borrow() == *self.flushed_version.borrow() {
+                // An urgent flush has already sent this version.
+                continue;
+            }
+            let now = boot_now();
+            let wait = pacing.due(now, self.size()).since(now);
+            tokio::time::sleep(Duration::from_micros(wait.0)).await;
+            let latest = *written.borrow_and_update();
+            raise(&self.flushed_version, latest);
+        }
+    }
+
+    /// Signals that the addresses of members may have changed.
+    pub(super) fn notify_address_change(&self) {
+        self.address_changes.send_modify(|version| *version += 1);
+    }
+
+    /// Subscribes to the flushed version of this member's own facts.
+    #[must_use]
+    pub fn subscribe_own_facts(&self) -> watch::Receiver<u64> {
+        self.flushed_version.subscribe()
+    }
+
+    /// Applies facts signed by their owner. `from_owner` is true if the owner sent them, false if another
+    /// member of its cluster forwarded them.
+    pub(super) fn learn_sealed(
+        &self,
+        now: BootTime,
+        sealed: SealedDelta,
+        from_owner: bool,
+    ) -> Result<(), LearnError> {
+        let owner = sealed.owner.clone();
+        // The same facts arrive from several peers: verify the signature only if they are new.
+        let news = !sealed.delta.facts.is_empty()
+            && self.with_views(|views| views.is_newer(owner.id, &sealed.delta));
+        if news {
+            let key = self.key_of(&sealed)?;
+            let is_signed = |text: &[u8], signature: &[u8]| {
+                codeco_transport::identity::is_signed_by(&key, text, signature)
+            };
+            codeco_membership::verify(&sealed, self.transport.trust().domain().as_str(), &is_signed)
+                .map_err(|e| LearnError::Forged(e.to_string()))?;
+        } else if !from_owner {
+            return Ok(());
+        }
+        let for_all = news && concerns_all(&sealed.delta);
+        let apply = |views: &mut Views| {
+            if news {
+                views.apply_sealed(now, sealed, from_owner)
+            } else {
+                // A heartbeat or a duplicate. It comes from the owner, so the owner's view is fresh.
+                let Delta { incarnation, from, to, .. } = sealed.delta;
+                views.apply(now, &owner, Delta { incarnation, from, to: to.min(from), facts: Vec::new() })
+            }
+        };
+        self.change_view(&owner, for_all, apply).map_err(LearnError::State)
+    }
+
+    /// Returns the public key that must have signed these facts.
+    fn key_of(&self, sealed: &SealedDelta) -> Result<Vec<u8>, LearnError> {
+        let (owner, trust) = (&sealed.owner, self.transport.trust());
+        if trust.is_member_revoked(owner.id) {
+            return Err(LearnError::Forged(format!("{owner} was revoked")));
+        }
+        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        if sealed.chain.is_empty() {
+            return keys.get(&owner.id).cloned().ok_or(LearnError::NoKey);
+        }
+        let (chain, key) = trust
+            .key_of(&sealed.chain)
+            .map_err(|why| LearnError::Forged(format!("the certificates of {owner} prove nothing: {why}")))?;
+        if chain.id.identity != *owner {
+            let found = chain.id.identity;
+            return Err(LearnError::Forged(format!("certificates of {found} came with facts of {owner}")));
+        }
+        if keys.len() >= KEYS_MAX {
+            keys.clear();
+        }
+        keys.insert(owner.id, key.clone());
+        Ok(key)
+    }
+
+    fn change_view(
+        &self,
+        owner: &Identity,
+        for_all: bool,
+        apply: impl FnOnce(&mut Views) -> Result<(), StateError>,
+    ) -> Result<(), StateError> {
+        let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
+        let address = |views: &Views| views.get(owner.id).and_then(|view| view.member()?.address);
+        let before = address(&views);
+        let mark = |views: &Views| views.get(owner.id).map(View::mark);
+        let known = mark(&views);
+        apply(&mut views)?;
+        let news = mark(&views) != known;
+        if news && for_all {
+            self.notify_fleet_change();
+        }
+        if let Some(mark) = mark(&views).filter(|_| news)
+            && owner.cluster().is_some()
+            && owner.cluster() == self.own.cluster()
+        {
+            let number =
+                self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).record(owner.id, mark);
+            raise(&self.cluster_view_changes, number);
+        }
+        // Address hints also name the lead of each cluster, so a fact of general interest may change them.
+        if before != address(&views) || (news && for_all) {
+            self.notify_address_change();
+        }
+        Ok(())
+    }
+
+    /// Marks the views of these members as fresh. Each member is known to be alive, in the life that began at
+    /// the given time.
+    pub(super) fn refresh(&self, now: BootTime, members: impl Iterator<Item = (MemberId, u64)>) {
+        let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
+        for (member, started) in members {
+            views.refresh_life(now, member, started);
+        }
+    }
+
+    /// Removes a member's view and liveness. Gossip about the member is then ignored until the member itself
+    /// makes contact.
+    pub(super) fn forget(&self, member: MemberId) {
+        let mut forgotten = self.forgotten.lock().unwrap_or_else(PoisonError::into_inner);
+        if forgotten.len() < FORGOTTEN_MAX {
+            forgotten.insert(member);
+        }
+        drop(forgotten);
+        self.views.write().unwrap_or_else(PoisonError::into_inner).forget(member);
+        self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).forget(member);
+        self.liveness.write().unwrap_or_else(PoisonError::into_inner).remove(&member);
+        self.points.write().unwrap_or_else(PoisonError::into_inner).remove(&member);
+        self.notify_fleet_change();
+    }
+
+    /// Signals to subscribers that the knowledge of the fleet has changed.
+    pub fn notify_fleet_change(&self) {
+        self.fleet_changes.send_modify(|number| *number += 1);
+    }
+
+    /// Returns the number of changes to the knowledge of the fleet.
+    #[must_use]
+    pub fn fleet_change_count(&self) -> u64 {
+        *self.fleet_changes.borrow()
+    }
+
+    /// Subscribes to changes of other members' facts, connections and liveness.
+    #[must_use]
+    pub fn subscribe_fleet_changes(&self) -> watch::Receiver<u64> {
+        self.fleet_changes.subscribe()
+    }
+
+    /// Publishes this member's network coordinate to all connected members.
+    pub fn set_own_point(&self, point: Coordinate) {
+        self.own_point.send_replace(Some(point));
+    }
+
+    pub(super) fn subscribe_own_point(&self) -> watch::Receiver<Option<Coordinate>> {
+        self.own_point.subscribe()
+    }
+
+    /// Returns the network coordinate of a member; `None` if it has published none, or an invalid one.
+    #[must_use]
+    pub fn point(&self, member: MemberId) -> Option<Coordinate> {
+        self.points.read().unwrap_or_else(PoisonError::into_inner).get(&member).copied()
+    }
+
+    /// Stores the network coordinate that a member has sent.
+    pub(super) fn record_point(&self, member: MemberId, point: Coordinate) {
+        let mut points = self.points.write().unwrap_or_else(PoisonError::into_inner);
+        match point.checked() {
+            Some(point) if points.len() < POINTS_MAX || points.contains_key(&member) => {
+                points.insert(member, point);
+            }
+            _ => {
+                points.remove(&member);
+            }
+        }
+    }
+
+    /// Returns the members that operators have removed permanently.
+    #[must_use]
+    pub fn forgotten(&self) -> BTreeSet<MemberId> {
+        self.forgotten.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns `true` if `member` was removed and has not made contact since.
+    pub(super) fn is_forgotten(&self, member: MemberId) -> bool {
+        self.forgotten.lock().unwrap_or_else(PoisonError::into_inner).contains(&member)
+    }
+
+    /// Clears the removal of a member that has made contact itself.
+    pub(super) fn clear_forgotten(&self, member: MemberId) {
+        self.forgotten.lock().unwrap_or_else(PoisonError::into_inner).remove(&member);
+    }
+
+    /// Subscribes to changes of the views of this cluster's members.
+    #[must_use]
+    pub(super) fn subscribe_cluster_view_changes(&self) -> watch::Receiver<u64> {
+        self.cluster_view_changes.subscribe()
+    }
+
+    /// Returns `true` if `mark`, a peer's version of the map of a member of this cluster, is newer than the
+    /// local one.
+    pub(super) fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool {
+        owner != self.own.id
+            && !self.is_forgotten(owner)
+            && is_behind(self.mark(owner).unwrap_or_default(), mark)
+    }
+
+    /// Records that a requested map, or a part of it, has arrived.
+    pub(super) fn on_map_delivered(&self, owner: MemberId) {
+        self.map_requests.lock().unwrap_or_else(PoisonError::into_inner).on_delivered(owner);
+    }
+
+    /// Subscribes to changes of the addresses at which members can be dialled.
+    #[must_use]
+    pub(super) fn subscribe_address_changes(&self) -> watch::Receiver<u64> {
+        self.address_changes.subscribe()
+    }
+
+    /// Reads the views of other members.
+    pub fn with_views<T>(&self, read: impl FnOnce(&Views) -> T) -> T {
+        read(&self.views.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns a clone of one member's view.
+    #[must_use]
+    pub fn view(&self, member: MemberId) -> Option<View> {
+        self.with_views(|views| views.get(member).cloned())
+    }
+
+    /// Returns the locally known version of one member's map.
+    pub(super) fn mark(&self, member: MemberId) -> Option<MapVersion> {
+        self.with_views(|views| views.get(member).map(View::mark))
+    }
+
+    /// Returns this member's own view, as other members see it now.
+    #[must_use]
+    pub fn own_view(&self, now: BootTime) -> View {
+        self.state().as_view(&self.own, now)
+    }
+
+    /// Records whether this member is the home of any application.
+    pub fn set_home(&self, home: bool) {
+        self.home.store(home, Ordering::Relaxed);
+    }
+
+    /// Returns `true` if this member is the home of any application.
+    #[must_use]
+    pub fn is_home(&self) -> bool {
+        self.home.load(Ordering::Relaxed)
+    }
+
+    /// Returns the assumed liveness of a member.
+    #[must_use]
+    pub fn liveness(&self, member: MemberId) -> Option<Liveness> {
+        self.liveness
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&member)
+            .map(|(_, liveness)| *liveness)
+    }
+
+    /// Returns all known members with their assumed liveness.
+    #[must_use]
+    pub fn members(&self) -> Vec<(Identity, Liveness)> {
+        self.liveness.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+
+    pub(super) fn set_liveness(&self, member: Identity, liveness: Liveness) {
+        self.liveness.write().unwrap_or_else(PoisonError::into_inner).insert(member.id, (member, liveness));
+        self.notify_fleet_change();
+    }
+
+    /// The connection to a member, if there is one.
+    #[must_use]
+    pub fn link(&self, member: MemberId) -> Option<Arc<PeerConnection>> {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        links.get(&member).map(|linked| Arc::clone(&linked.connection))
+    }
+
+    /// All connections.
+    #[must_use]
+    pub fn links(&self) -> Arc<BTreeMap<MemberId, PeerLink>> {
+        Arc::clone(&self.links.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn set_link(&self, member: MemberId, linked: Option<PeerLink>) -> Option<PeerLink> {
+        let fresh = linked.as_ref().map(|linked| Arc::clone(&linked.connection));
+        let before = {
+            let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+            let links = Arc::make_mut(&mut links);
+            match linked {
+                Some(linked) => links.insert(member, linked),
+                None => links.remove(&member),
+            }
+        };
+        let relaying = self.transport.relaying();
+        if let Some(before) = &before {
+            relaying.withdraw(member, before.connection.stable_id());
+        }
+        // Only hubs count as relays at once; the next relay check decides for other members.
+        if let Some(fresh) = fresh.filter(|fresh| !fresh.is_relayed()) {
+            relaying.admit(&fresh, fresh.identity().is_hub());
+        }
+        self.link_changes.send_modify(|version| *version += 1);
+        self.notify_fleet_change();
+        self.notify_address_change();
+        before
+    }
+
+    /// Subscribes to connections opening and closing.
+    #[must_use]
+    pub fn subscribe_link_changes(&self) -> watch::Receiver<u64> {
+        self.link_changes.subscribe()
+    }
+
+    /// Members that relay for this one, the best first.
+    #[must_use]
+    pub fn relays(&self) -> Vec<MemberId> {
+        self.relays.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn set_relays(&self, relays: Vec<MemberId>) {
+        *self.relays.write().unwrap_or_else(PoisonError::into_inner) = relays;
+    }
+
+    /// Returns the address hints for `peer`: members of its own cluster, and the leads of other clusters.
+    #[must_use]
+    pub(super) fn hints_for(&self, peer: &Identity) -> Vec<Hint> {
+        let Some(cluster) = peer.cluster() else { return Vec::new() };
+        let mut hints = self.foreign_hints(peer);
+        hints.extend(self.with_views(|views| {
+            views
+                .iter()
+                .filter(|view| view.identity.cluster() == Some(cluster) && view.identity.id != peer.id)
+                .filter_map(|view| {
+                    let address = self.dialable(view, Some(cluster))?;
+                    Some(Hint { identity: view.identity.clone(), address })
+                })
+                .take(512)
+                .collect::<Vec<_>>()
+        }));
+        hints
+    }
+
+    /// The address at which others can dial us, as far as we know.
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.transport.local_addr().ok()
+    }
+
+    /// Returns this member's own fact under `key`.
+    #[must_use]
+    pub fn own_fact(&self, key: &FactKey) -> Option<Fact> {
+        self.state().fact(key).cloned()
+    }
+
+    /// Publishes one fact of this member.
+    pub fn publish_fact(&self, key: &FactKey, fact: Fact) {
+        self.publish(|state| {
+            state.set(key, fact);
+        });
+    }
+}
+
+/// Supplies the data that the gossip streams of this process send.
+impl GossipSource for &SharedState {
+    fn flushed_version(&self) -> u64 {
+        *self.flushed_version.borrow()
+    }
+
+    fn cluster_view_changes(&self) -> u64 {
+        *self.cluster_view_changes.borrow()
+    }
+
+    fn address_changes(&self) -> u64 {
+        *self.address_changes.borrow()
+    }
+
+    fn point(&self) -> Option<Coordinate> {
+        *self.own_point.borrow()
+    }
+
+    fn sealed(&mut self, from: u64) -> Option<SealedDelta> {
+        let credentials = self.transport.credentials();
+        let chain: Vec<Vec<u8>> = credentials.chain().iter().map(|der| der.to_vec()).collect();
+        self.state().sealed(from, &chain)
+    }
+
+    fn marks(&self) -> Vec<(MemberId, MapVersion)> {
+        let own = (self.own.id, self.state().mark());
+        self.with_views(|views| maps::marks(own, self.own.cluster(), views))
+    }
+
+    fn ahead(
+        &self,
+        since: u64,
+        peer: MemberId,
+        known: &BTreeMap<MemberId, MapVersion>,
+    ) -> Vec<(MemberId, MapVersion)> {
+        self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).ahead(since, peer, known)
+    }
+
+    fn lacking(
+        &self,
+        wants: &BTreeSet<MemberId>,
+        known: &BTreeMap<MemberId, MapVersion>,
+    ) -> Vec<SealedDelta> {
+        self.with_views(|views| maps::lacking(self.own.cluster(), views, wants, known))
+    }
+
+    fn mark(&self, owner: MemberId) -> Option<MapVersion> {
+        SharedState::mark(self, owner)
+    }
+
+    fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool {
+        SharedState::is_news(self, owner, mark)
+    }
+
+    fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
+        self.map_requests.lock().unwrap_or_else(PoisonError::into_inner).try_request(now, owner, peer)
+    }
+
+    fn hints_for(&self, peer: &Identity, _since: u64) -> Vec<Hint> {
+        // Observed addresses change without a new version from their owners, so `_since` cannot be used.
+        SharedState::hints_for(self, peer)
+    }
+}

@@ -1,0 +1,154 @@
+//! A testbed for benchmarks: a fleet of real agents on loopback, driven through the command line.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use codeco_console::local::{LocalFleet, LocalOptions, RuntimeKind};
+use codeco_protocol::api::List;
+use codeco_transport::identity::write_private;
+use serde::de::DeserializeOwned;
+
+pub(crate) type Error = Box<dyn std::error::Error>;
+
+/// Size and configuration of the fleet to start.
+pub(crate) struct FleetShape {
+    pub(crate) clusters: u32,
+    /// Agents in each cluster.
+    pub(crate) nodes: u32,
+    pub(crate) runtime: RuntimeKind,
+    pub(crate) agent_args: Vec<OsString>,
+}
+
+/// Settings for polling the fleet until a condition holds.
+pub(crate) struct Polling {
+    /// A wait that takes longer aborts the run.
+    pub(crate) deadline: Duration,
+    /// Pause between two polls. A measured time may be too high by this plus the duration of one poll.
+    pub(crate) pause: Duration,
+}
+
+/// A running fleet, and the command line context that points to it.
+pub(crate) struct Testbed {
+    program: Vec<OsString>,
+    contexts: PathBuf,
+    polling: Polling,
+    pub(crate) fleet: LocalFleet,
+    // Declared last, so that the fleet stops before its folder is removed.
+    folder: tempfile::TempDir,
+}
+
+impl Testbed {
+    /// Starts the fleet and points the command line at its hub.
+    pub(crate) fn start(shape: FleetShape, polling: Polling) -> Result<Self, Error> {
+        let folder = tempfile::tempdir()?;
+        let program = vec![std::env::current_exe()?.into_os_string(), crate::CODECO.into()];
+        let mut fleet = LocalFleet::prepare(LocalOptions {
+            program: program.clone(),
+            state: folder.path().join("state"),
+            clusters: shape.clusters,
+            nodes: shape.nodes,
+            runtime: shape.runtime,
+            faults: false,
+            agent_args: shape.agent_args,
+            hub_args: Vec::new(),
+        })?;
+        fleet.start()?;
+        let contexts = folder.path().join("contexts.yaml");
+        let testbed = Self { program, contexts, polling, fleet, folder };
+        testbed.use_server(None)?;
+        Ok(testbed)
+    }
+
+    /// Stops the fleet.
+    pub(crate) fn stop(mut self) -> Result<(), Error> {
+        let left = self.fleet.stop();
+        if left.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("did not stop in time: {}", left.join(", ")).into())
+        }
+    }
+
+    /// Points the command line at the hub, or at the given agent. In that case the hub is unreachable, as if
+    /// there were none.
+    pub(crate) fn use_server(&self, agent: Option<String>) -> Result<(), Error> {
+        let access = self.fleet.access()?;
+        let server = if agent.is_some() { "https://127.0.0.1:9".to_owned() } else { access.server };
+        let members: Vec<String> = agent.into_iter().collect();
+        let context = serde_json::json!({
+            "current": "bench",
+            "contexts": [{"name": "bench", "server": server, "ca": access.ca, "token": access.token,
+                          "members": members}],
+        });
+        Ok(write_private(&self.contexts, context.to_string().as_bytes())?)
+    }
+
+    /// Applies a manifest.
+    pub(crate) fn apply(&self, manifest: &serde_json::Value) -> Result<(), Error> {
+        self.apply_all(std::slice::from_ref(manifest))
+    }
+
+    /// Applies several manifests as one file.
+    pub(crate) fn apply_all(&self, manifests: &[serde_json::Value]) -> Result<(), Error> {
+        let file = self.folder.path().join("apps.yaml");
+        let documents: Vec<String> = manifests.iter().map(ToString::to_string).collect();
+        std::fs::write(&file, documents.join("\n---\n"))?;
+        self.codeco(&["apply", "-f", &file.display().to_string()])?;
+        Ok(())
+    }
+
+    /// Runs a `codeco` command and returns its standard output.
+    pub(crate) fn codeco(&self, arguments: &[&str]) -> Result<String, Error> {
+        let (program, first) = self.program.split_first().ok_or("no program")?;
+        let mut command = Command::new(program);
+        command.args(first).args(arguments).env("CODECO_CONFIG", &self.contexts).env_remove("CODECO_CONTEXT");
+        let output = command.stdin(Stdio::null()).output()?;
+        if !output.status.success() {
+            let printed = String::from_utf8_lossy(&output.stderr);
+            return Err(format!("codeco {} failed: {printed}", arguments.join(" ")).into());
+        }
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Returns the items that `codeco get` lists.
+    pub(crate) fn get<T: DeserializeOwned>(&self, what: &[&str]) -> Result<Vec<T>, Error> {
+        let list: List<T> = serde_json::from_str(&self.codeco(&[&["get"], what, &["-o", "json"]].concat())?)?;
+        Ok(list.items)
+    }
+
+    /// Polls until the closure returns a value or the deadline passes.
+    pub(crate) fn until<T>(
+        &self,
+        what: &str,
+        poll: impl Fn() -> Result<Option<T>, Error>,
+    ) -> Result<T, Error> {
+        let began = Instant::now();
+        while began.elapsed() < self.polling.deadline {
+            if let Some(found) = poll()? {
+                return Ok(found);
+            }
+            std::thread::sleep(self.polling.pause);
+        }
+        Err(format!("waited {} s in vain until {what}", self.polling.deadline.as_secs()).into())
+    }
+}
+
+/// Builds an application with one service, `work`, from its container and placement settings.
+pub(crate) fn app(
+    name: &str,
+    container: &serde_json::Value,
+    placement: &serde_json::Value,
+) -> serde_json::Value {
+    serde_json::json!({
+        "apiVersion": "codeco.he-codeco.eu/v1alpha1",
+        "kind": "CodecoApp",
+        "metadata": {"name": name},
+        "spec": {
+            "appName": name,
+            "codecoapp-msspec": [{"serviceName": "work", "podspec": {"containers": [container]}}],
+            "placement": {"services": {"work": placement}},
+        },
+    })
+}

@@ -1,0 +1,129 @@
+//! The steady-state fast path, which handles only pings and their replies.
+//!
+//! Most members are idle most of the time, and then memory access dominates the cost, both for an agent and
+//! for thousands of members in a simulation. The state needed while idle is therefore stored compactly, apart
+//! from the rest. The behaviour is identical to the ring's full path.
+
+use codeco_protocol::gossip::Probe;
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::probe_state::{ProbeState, ProbeTiming};
+use crate::MembershipOutput;
+
+/// State of the fast path. The full path also uses `last_tick`, `sequence` and `rng`.
+#[derive(Debug, Clone)]
+pub(super) struct FastPath {
+    /// `None` while the fast path is inactive.
+    params: Option<FastPathParams>,
+    /// Connections in probe order, members of our cluster first.
+    contacts: Vec<(MemberId, ProbeState)>,
+    /// Number of `contacts` that are members of our cluster.
+    peers: usize,
+    pub(super) last_tick: BootTime,
+    pub(super) sequence: u32,
+    pub(super) rng: fastrand::Rng,
+}
+
+/// Values that stay constant while the fast path is active.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct FastPathParams {
+    /// Time at which the full path must run again.
+    pub(super) until: BootTime,
+    pub(super) own: MemberId,
+    /// Digest of the membership view.
+    pub(super) view: u32,
+    pub(super) timing: ProbeTiming,
+    /// Probe timeout.
+    pub(super) window: Micros,
+    /// See [`super::RingConfig::late`].
+    pub(super) late: Micros,
+}
+
+impl FastPathParams {
+    /// Returns the time of the next tick, given each connection's next deadline. Never returns an immediate
+    /// tick.
+    pub(super) fn next_tick(&self, now: BootTime, deadlines: impl Iterator<Item = BootTime>) -> BootTime {
+        deadlines
+            .fold(now + Micros(self.late.0 / 2), BootTime::min)
+            .max(now + Micros(self.timing.retry.0 / 2))
+    }
+}
+
+impl FastPath {
+    pub(super) fn new(rng: fastrand::Rng, now: BootTime) -> Self {
+        Self { params: None, contacts: Vec::new(), peers: 0, last_tick: now, sequence: 0, rng }
+    }
+
+    /// Activates the fast path.
+    pub(super) fn enter(
+        &mut self,
+        terms: FastPathParams,
+        peers: impl Iterator<Item = (MemberId, ProbeState)>,
+        outsiders: impl Iterator<Item = (MemberId, ProbeState)>,
+    ) {
+        self.params = Some(terms);
+        self.contacts.clear();
+        self.contacts.extend(peers);
+        self.peers = self.contacts.len();
+        self.contacts.extend(outsiders);
+    }
+
+    /// Deactivates the fast path. Returns each connection's probe state, in the order given on entry.
+    pub(super) fn exit(&mut self) -> impl Iterator<Item = ProbeState> {
+        self.params = None;
+        self.contacts.drain(..).map(|(_, pulse)| pulse)
+    }
+
+    /// Returns `None` if the fast path is inactive.
+    pub(super) fn next_tick(&self, now: BootTime) -> Option<BootTime> {
+        let terms = self.params.as_ref()?;
+        let looks = self.contacts.iter().map(|(_, pulse)| pulse.next_deadline(now, terms.window));
+        Some(terms.next_tick(now, looks))
+    }
+
+    /// Handles a tick. Returns `false` if the full path must handle it instead.
+    pub(super) fn tick(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) -> bool {
+        let Some(FastPathParams { own, view, timing: pace, late, until, .. }) = self.params else {
+            return false;
+        };
+        if now >= until
+            || now.since(self.last_tick) > late
+            || self.contacts.iter().any(|(_, pulse)| pulse.awaiting.is_some())
+        {
+            return false;
+        }
+        self.last_tick = now;
+        for (id, pulse) in &mut self.contacts {
+            if let Some(heard_you) = pulse.poll_ping(now, own < *id, &pace) {
+                self.sequence = self.sequence.wrapping_add(1);
+                let probe = Probe::Ping { sequence: self.sequence, reverse_path_ok: heard_you, view };
+                out.push(MembershipOutput::Send { to: *id, probe });
+            }
+        }
+        true
+    }
+
+    /// Handles a probe. Returns `false` if the full path must handle it instead.
+    pub(super) fn on_probe(
+        &mut self,
+        now: BootTime,
+        from: MemberId,
+        probe: Probe,
+        out: &mut Vec<MembershipOutput>,
+    ) -> bool {
+        let Some(FastPathParams { own, view, timing: pace, .. }) = self.params else { return false };
+        let Some(at) = self.contacts.iter().position(|(id, _)| *id == from) else { return false };
+        // An outsider's digest covers another cluster, so it is not compared.
+        let agrees = |theirs| theirs == view || at >= self.peers;
+        match probe {
+            Probe::Ping { sequence, reverse_path_ok: true, view: theirs } if agrees(theirs) => {
+                out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence, view } });
+            }
+            Probe::Pong { view: theirs, .. } if agrees(theirs) => {}
+            _ => return false,
+        }
+        self.contacts[at].1.record_contact(now, own < from, &pace, &mut self.rng);
+        true
+    }
+}

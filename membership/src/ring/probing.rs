@@ -1,0 +1,161 @@
+//! Probing of all connections, and detection of isolation and of failed outsiders.
+
+use codeco_protocol::gossip::Probe;
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::probe_state::ProbeTiming;
+use super::{Edge, Ring, RingConfig, counts_as_living};
+use crate::{Liveness, MembershipOutput};
+
+/// Number of edges up to which the configured period applies. With more, each is probed less often, so that a
+/// member's traffic stays constant.
+const EDGES_REFERENCE: u64 = 8;
+
+impl Ring {
+    /// Returns the probe period per edge for the current number of edges.
+    pub(super) fn period(&self) -> Micros {
+        let connected = self.edges.connected() as u64;
+        Micros(self.config.period.0 * connected.max(EDGES_REFERENCE) / EDGES_REFERENCE)
+    }
+
+    pub(super) fn probe_timing(&self) -> ProbeTiming {
+        let RingConfig { retry, window, .. } = self.config;
+        ProbeTiming { period: self.period(), soon: retry, retry: self.health.scale(retry), window }
+    }
+
+    /// Sends the pings that are due.
+    pub(super) fn probe(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+        let (own, pace, view) = (self.own.id, self.probe_timing(), self.view_digest());
+        let mut sequence = self.fast_path.sequence;
+        // Looking up an id is likely a cache miss, so do it only for edges that may be due.
+        let mut ping_if_due = |id: &dyn Fn() -> MemberId, edge: &mut Edge| {
+            if !edge.connected || edge.probe_state.next_ping > now + pace.soon {
+                return;
+            }
+            let to = id();
+            if let Some(heard_you) = edge.probe_state.poll_ping(now, own < to, &pace) {
+                sequence = sequence.wrapping_add(1);
+                out.push(MembershipOutput::Send {
+                    to,
+                    probe: Probe::Ping { sequence, reverse_path_ok: heard_you, view },
+                });
+            }
+        };
+        for (at, edge) in self.edges.iter_mut() {
+            ping_if_due(&|| self.members.id(at), edge);
+        }
+        for (member, outsider) in &mut self.outsiders {
+            ping_if_due(&|| *member, &mut outsider.edge);
+        }
+        self.fast_path.sequence = sequence;
+    }
+
+    pub(super) fn on_probe(
+        &mut self,
+        now: BootTime,
+        from: MemberId,
+        probe: Probe,
+        out: &mut Vec<MembershipOutput>,
+    ) {
+        let view = self.view_digest();
+        let (alive, theirs) = match probe {
+            Probe::Ping { sequence, reverse_path_ok: heard_you, view: theirs } => {
+                out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence, view } });
+                // A ping from a peer that does not receive from us proves only one direction of the link.
+                (heard_you, theirs)
+            }
+            Probe::Pong { view: theirs, .. } => (true, theirs),
+            // Echoes measure latency and carry no view digest.
+            Probe::Echo { .. } | Probe::Echoed { .. } => return,
+        };
+        // An outsider's digest covers another cluster, so it is not compared.
+        let differs = theirs != view && !self.outsiders.contains_key(&from);
+        let edge = if alive { self.record_contact(now, from, out) } else { self.edge_mut(from, now) };
+        let Some(edge) = edge else { return };
+        if differs {
+            edge.differs_since.get_or_insert(now);
+        } else {
+            (edge.differs_since, edge.syncs) = (None, 0);
+        }
+    }
+
+    /// Records a sign of life from a peer and returns its edge.
+    pub(super) fn record_contact(
+        &mut self,
+        now: BootTime,
+        from: MemberId,
+        out: &mut Vec<MembershipOutput>,
+    ) -> Option<&mut Edge> {
+        if let Some(outsider) = self.outsiders.get_mut(&from)
+            && outsider.liveness != Liveness::Alive
+        {
+            outsider.liveness = Liveness::Alive;
+            let member = outsider.identity.clone();
+            out.push(MembershipOutput::Changed { member, liveness: Liveness::Alive });
+        }
+        if self.cut_off.is_some() && self.edge_mut(from, now).is_some() {
+            self.cut_off = None;
+            out.push(MembershipOutput::CutOff(false));
+        }
+        let (ours, pace) = (self.own.id < from, self.probe_timing());
+        // Look up the peer first, because the code below borrows more than the edge.
+        let at = self.peer(from);
+        let edge = match at {
+            Some(at) => self.edges.get_mut(at, now),
+            None => &mut self.outsiders.get_mut(&from)?.edge,
+        };
+        edge.stale_since = None;
+        edge.probe_state.record_contact(now, ours, &pace, &mut self.fast_path.rng);
+        Some(edge)
+    }
+
+    /// Marks this member as cut off if all its edges are silent: that is more likely than all peers failing
+    /// at once.
+    pub(super) fn detect_isolation(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+        if self.cut_off.is_some() {
+            return;
+        }
+        let window = self.window();
+        let all_edges = || {
+            let peers = self.edges.iter().map(|(at, edge)| (Some(at), edge));
+            let outsiders = self.outsiders.values().filter(|outsider| counts_as_living(outsider.liveness));
+            let all = peers.chain(outsiders.map(|outsider| (None, &outsider.edge)));
+            all.filter(|(_, edge)| edge.connected || edge.probe_state.awaiting.is_some())
+        };
+        // Fast path: usually no edge is silent.
+        if !all_edges().any(|(_, edge)| edge.is_silent(now, window)) {
+            return;
+        }
+        let (mut edges, mut silent) = (0, 0);
+        for (_, edge) in all_edges().filter(|(at, _)| at.is_none_or(|at| self.members.is_living(at))) {
+            edges += 1;
+            silent += u32::from(edge.is_silent(now, window));
+        }
+        // With a single edge there is no way to know which end is cut off, so the peer is declared dead
+        // instead.
+        if edges >= 2 && silent == edges {
+            self.cut_off = Some(now);
+            out.push(MembershipOutput::CutOff(true));
+        }
+    }
+
+    /// Updates the liveness of outsiders from this member's probes alone; they have no other observers here.
+    pub(super) fn update_outsiders(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
+        if self.cut_off.is_some() {
+            return;
+        }
+        let window = self.window();
+        let dead = Micros(window.0 + self.config.grace.0);
+        for outsider in self.outsiders.values_mut() {
+            let verdict = match outsider.liveness {
+                Liveness::Alive if outsider.edge.is_silent(now, window) => Liveness::Suspect,
+                Liveness::Suspect if outsider.edge.is_silent(now, dead) => Liveness::Dead,
+                _ => continue,
+            };
+            outsider.liveness = verdict;
+            let member = outsider.identity.clone();
+            out.push(MembershipOutput::Changed { member, liveness: verdict });
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Probation: a copy counts as ready only after it has run healthily for a while. Otherwise a program that
+//! exits soon after starting would pass as ready, and a rollout would stop healthy copies in its favour.
+
+use codeco_protocol::units::{BootTime, Micros};
+
+use crate::runtime::{Exit, RuntimeEventKind};
+
+/// After a run shorter than this, the next probation is extended by that run's length.
+const SHORT_RUN: Micros = Micros::from_secs(10);
+
+/// The probation of one copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(in crate::agent) struct Probation {
+    /// Length of probation for a copy that has not failed before.
+    pub(super) span: Micros,
+    /// Length of the previous run, if it was short.
+    outlive: Micros,
+    running_since: Option<BootTime>,
+    /// End of the probation, while it is in progress.
+    pub(super) until: Option<BootTime>,
+}
+
+impl Probation {
+    /// Handles a runtime event of the copy.
+    pub(super) fn on_event(&mut self, now: BootTime, event: &RuntimeEventKind) {
+        use RuntimeEventKind as E;
+        match event {
+            E::Ready => self.begin(now),
+            // One container of a job may finish while the others keep running.
+            E::Exited { exit: Exit::Code(0), .. } => {}
+            // These stops are not the copy's fault, so reset the penalty.
+            E::LeaseExpired | E::Lost { .. } | E::Stopped | E::Leaving { .. } => {
+                *self = Self { span: self.span, ..Self::default() };
+            }
+            _ => self.interrupt(now),
+        }
+    }
+
+    /// Starts the probation: the copy is running and its probes pass.
+    fn begin(&mut self, now: BootTime) {
+        let since = *self.running_since.get_or_insert(now);
+        self.until = Some(if self.span == Micros::ZERO { now } else { since + self.span + self.outlive });
+    }
+
+    /// Aborts the probation: the copy is no longer ready.
+    fn interrupt(&mut self, now: BootTime) {
+        if let Some(since) = self.running_since.take() {
+            self.outlive = Some(now.since(since)).filter(|life| *life < SHORT_RUN).unwrap_or_default();
+        }
+        self.until = None;
+    }
+
+    /// Returns `true` exactly once, when the probation has been passed.
+    pub(super) fn passes(&mut self, now: BootTime) -> bool {
+        self.until.take_if(|until| *until <= now).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_that_crashes_again_and_again_is_ready_in_its_first_life_at_most() {
+        let at = |ms: u64| BootTime(ms * 1_000);
+        let ready_in = |lives: &[u64]| {
+            let (mut trial, mut now) = (Probation { span: Micros::from_secs(1), ..Probation::default() }, 0);
+            let live = |life: &u64| {
+                trial.begin(at(now));
+                now += life;
+                let passed = trial.passes(at(now));
+                trial.interrupt(at(now));
+                assert!(!trial.passes(at(now + 60_000)));
+                passed
+            };
+            lives.iter().map(live).collect::<Vec<_>>()
+        };
+        assert_eq!(ready_in(&[400, 400, 1_500]), [false, false, true]);
+        assert_eq!(ready_in(&[3_000, 3_100, 3_000]), [true, false, false]);
+        assert_eq!(ready_in(&[60_000, 1_000]), [true, true]);
+    }
+}

@@ -1,0 +1,177 @@
+//! Checkpoint files: each container can leave a small file with a reference for the replica's next copy. The
+//! files are in a per-run folder beside the logs.
+//!
+//! The guard commits a file, by moving it, once its container has exited successfully. Only committed files
+//! are read. The file of a killed or crashed container may be partial or outdated, and must not pass for its
+//! final checkpoint.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Read as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::thread::{self, JoinHandle};
+use std::time::SystemTime;
+
+use codeco_protocol::checkpoint::{ENV_CHECKPOINT_FILE, REFERENCE_BYTES_MAX, Reference, ReferenceError};
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::token::Token;
+use rustix::fs::OFlags;
+
+use super::logs::STACK_LEN;
+use crate::runtime::supervisor::CONTAINER_COUNT_MAX;
+
+/// Maximum number of bytes read: more than the longest reference with any line ending.
+const READ_MAX: u64 = REFERENCE_BYTES_MAX as u64 + 64;
+
+/// Returns the folder of one run. Each run has its own, so that files of an earlier run are never mistaken
+/// for its own.
+fn folder(state_folder: &Path, replica: &ReplicaId, token: Token) -> PathBuf {
+    let owners = token.epoch.owner.0 ^ token.term.owner.0;
+    super::logs::folder_of(state_folder, replica).join("left").join(format!("{token}.{owners:x}"))
+}
+
+/// Returns the path at which a container writes its reference.
+pub(super) fn file(state_folder: &Path, replica: &ReplicaId, token: Token, container: &str) -> PathBuf {
+    folder(state_folder, replica, token).join(container)
+}
+
+/// Returns the folder for the committed files of a run.
+fn committed_folder(run: &Path) -> PathBuf {
+    let mut name = run.as_os_str().to_owned();
+    name.push(".kept");
+    name.into()
+}
+
+/// Creates the folders for `file`, and removes a stale file and the folders of earlier runs. Called in the
+/// container's process, so that a slow disk delays no other container. The folder for committed files is
+/// created now, because the disk may be full later.
+pub(super) fn prepare(file: &Path) -> io::Result<()> {
+    let (Some(run), Some(name)) = (file.parent(), file.file_name()) else { return Ok(()) };
+    let (Some(all), kept) = (run.parent(), committed_folder(run)) else { return Ok(()) };
+    for entry in fs::read_dir(all).into_iter().flatten().flatten() {
+        if entry.path() != run && entry.path() != kept {
+            // Another container of this replica may have removed it already.
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+    for (folder, file) in [(run, file.to_owned()), (kept.as_path(), kept.join(name))] {
+        fs::create_dir_all(folder)?;
+        match fs::remove_file(file) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    touch(all)
+}
+
+/// Commits the file of a container that has exited successfully.
+pub(super) fn commit(file: &Path) -> io::Result<()> {
+    let (Some(run), Some(name)) = (file.parent(), file.file_name()) else { return Ok(()) };
+    match fs::rename(file, committed_folder(run).join(name)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+        Ok(()) => run.parent().map_or(Ok(()), touch),
+    }
+}
+
+/// Commits the file on a new thread. If no thread can be started, there is no checkpoint.
+pub(super) fn commit_in_background(file: PathBuf) -> Option<JoinHandle<()>> {
+    let keep = move || {
+        if let Err(error) = commit(&file) {
+            guard_log!("{} cannot be kept: {error}", file.display());
+        }
+    };
+    let thread = thread::Builder::new().name("left".into()).stack_size(STACK_LEN).spawn(keep);
+    thread.inspect_err(|error| guard_log!("what a container has left cannot be kept: {error}")).ok()
+}
+
+/// Updates the modification time of the replica's folder, because the least recently used folders are pruned
+/// with their logs.
+fn touch(all: &Path) -> io::Result<()> {
+    all.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.set_modified(SystemTime::now()))
+}
+
+/// Reads the checkpoint of a run. If several containers left one, the first by name is used.
+///
+/// # Errors
+/// Names the container whose file is not a valid reference, and the reason.
+pub(crate) fn read(
+    state_folder: &Path,
+    replica: &ReplicaId,
+    token: Token,
+) -> Result<Option<Reference>, String> {
+    let entries = match fs::read_dir(committed_folder(&folder(state_folder, replica, token))) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(format!("what it has left cannot be looked for: {error}")),
+        Ok(entries) => entries,
+    };
+    let mut files: Vec<PathBuf> = entries.flatten().take(CONTAINER_COUNT_MAX).map(|e| e.path()).collect();
+    files.sort();
+    for file in files {
+        let wrong = |why: String| {
+            let container = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            format!("{ENV_CHECKPOINT_FILE} of container {container}: {why}")
+        };
+        match Reference::read(&content(&file).map_err(|error| wrong(error.to_string()))?) {
+            Err(ReferenceError::Empty) => {}
+            Ok(reference) => return Ok(Some(reference)),
+            Err(error) => return Err(wrong(error.to_string())),
+        }
+    }
+    Ok(None)
+}
+
+/// Reads a regular file. Does not follow a symlink or block on a FIFO that a workload has put there.
+fn content(file: &Path) -> io::Result<Vec<u8>> {
+    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
+    let flags = i32::try_from(flags.bits()).map_err(io::Error::other)?;
+    let file = OpenOptions::new().read(true).custom_flags(flags).open(file)?;
+    if !file.metadata()?.is_file() {
+        return Err(io::Error::other("it is no file"));
+    }
+    let mut bytes = Vec::new();
+    file.take(READ_MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::ids::{AppUid, ServiceName};
+    use codeco_protocol::token::Attempt;
+
+    use super::*;
+
+    #[test]
+    fn left_is_read_of_its_own_run_only_and_what_is_no_reference_is_named() {
+        let state = tempfile::tempdir().unwrap();
+        let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index: 0 };
+        let token = |attempt| Token { attempt: Attempt(attempt), ..Token::default() };
+        let place = |attempt, container| file(state.path(), &replica, token(attempt), container);
+        let found = |attempt| read(state.path(), &replica, token(attempt));
+        assert_eq!(found(1), Ok(None), "nothing was ever there");
+        prepare(&place(1, "a")).unwrap();
+        prepare(&place(1, "b")).unwrap();
+        fs::write(place(1, "a"), "\n").unwrap();
+        fs::write(place(1, "b"), "7\n").unwrap();
+        assert_eq!(found(1), Ok(None), "they may be killed before they have written all of it");
+        let ends = |attempt| ["a", "b"].map(|container| commit(&place(attempt, container)).unwrap());
+        ends(1);
+        assert_eq!(found(1), Ok(Some(Reference::read(b"7").unwrap())));
+        assert_eq!(found(2), Ok(None), "another run");
+        prepare(&place(1, "b")).unwrap();
+        assert_eq!(found(1), Ok(None), "what starts again has left nothing yet");
+
+        let wrong = |attempt| {
+            ends(attempt);
+            found(attempt).unwrap_err()
+        };
+        fs::write(place(1, "a"), vec![b'x'; 5_000_000]).unwrap();
+        assert!(wrong(1).starts_with("CODECO_CHECKPOINT_FILE of container a: it is longer than 1024 bytes"));
+        prepare(&place(2, "a")).unwrap();
+        assert_eq!(found(1), Ok(None), "gone with the next run");
+        std::os::unix::fs::symlink("/etc/hostname", place(2, "a")).unwrap();
+        assert!(wrong(2).contains("container a"), "{}", wrong(2));
+        rustix::fs::mkfifoat(rustix::fs::CWD, place(2, "a"), rustix::fs::Mode::RUSR).unwrap();
+        assert!(wrong(2).ends_with("it is no file"), "and nobody waits for a writer: {}", wrong(2));
+    }
+}

@@ -1,0 +1,97 @@
+//! Persists the state that a pod guard needs after its own restart: the lease expiry and the allowed
+//! workloads.
+//!
+//! A separate thread writes it, so that a slow disk delays no kill. An update lost in a crash only causes
+//! extra kills, because a pod that is not known to be allowed is killed. Nothing is synced, because the state
+//! is void after a reboot. The folder is best placed on a tmpfs.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread;
+
+use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::Workload;
+
+use super::super::codec::{decode, encode};
+use super::super::engine::RecoveredState;
+
+const LEASE_FILE: &str = "lease";
+const ALLOWED_FILE: &str = "allowed";
+/// Identifies the current boot of the machine.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// A value to persist. It replaces earlier values of the same kind.
+#[derive(Debug)]
+pub(super) enum StateUpdate {
+    Lease(BootTime),
+    Allowed(Vec<Workload>),
+}
+
+/// Starts the writer thread, and returns the state saved by the previous guard.
+pub(super) fn open(folder: &Path) -> io::Result<(Sender<StateUpdate>, RecoveredState)> {
+    let boot = fs::read_to_string(BOOT_ID)?.trim().to_owned();
+    let heritage = read(folder, &boot);
+    let (sender, receiver) = channel();
+    let folder = folder.to_owned();
+    thread::Builder::new().name("keep".into()).spawn(move || write_all(&folder, &boot, &receiver))?;
+    Ok((sender, heritage))
+}
+
+/// Reads the state that an earlier guard has saved since the machine booted.
+fn read(folder: &Path, boot: &str) -> RecoveredState {
+    let mut bytes = fs::read(folder.join(LEASE_FILE)).unwrap_or_default();
+    let lease_until = match decode::<(String, BootTime)>(&mut bytes) {
+        Ok(Some((of, until))) if of == *boot => until,
+        _ => return RecoveredState::default(),
+    };
+    let mut workloads = Vec::new();
+    let mut bytes = fs::read(folder.join(ALLOWED_FILE)).unwrap_or_default();
+    match decode::<String>(&mut bytes) {
+        Ok(Some(of)) if of == *boot => {}
+        _ => return RecoveredState { lease_until, workloads },
+    }
+    while let Ok(Some(workload)) = decode(&mut bytes) {
+        workloads.push(workload);
+    }
+    RecoveredState { lease_until, workloads }
+}
+
+fn write_all(folder: &Path, boot: &str, receiver: &Receiver<StateUpdate>) {
+    let mut failed = false;
+    while let Ok(first) = receiver.recv() {
+        let (mut lease, mut allowed) = (None, None);
+        for kept in std::iter::once(first).chain(receiver.try_iter()) {
+            match kept {
+                StateUpdate::Lease(until) => lease = Some(until),
+                StateUpdate::Allowed(workloads) => allowed = Some(workloads),
+            }
+        }
+        let result = allowed.map_or(Ok(()), |list| write_allowed(folder, boot, &list)).and_then(|()| {
+            let frame = lease.and_then(|until| encode(&(boot.to_owned(), until)).ok());
+            frame.map_or(Ok(()), |frame| replace(&folder.join(LEASE_FILE), &frame))
+        });
+        if let Err(error) = &result
+            && !failed
+        {
+            guard_log!("{} cannot be written, what runs ends with this guard: {error}", folder.display());
+        }
+        failed = result.is_err();
+    }
+}
+
+fn write_allowed(folder: &Path, boot: &str, workloads: &[Workload]) -> io::Result<()> {
+    let mut bytes = encode(&boot.to_owned()).map_err(io::Error::other)?;
+    for workload in workloads {
+        bytes.extend(encode(workload).map_err(io::Error::other)?);
+    }
+    replace(&folder.join(ALLOWED_FILE), &bytes)
+}
+
+/// Replaces a file atomically, without syncing.
+fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let draft: PathBuf = path.with_extension("new");
+    fs::write(&draft, bytes)?;
+    fs::rename(&draft, path)
+}

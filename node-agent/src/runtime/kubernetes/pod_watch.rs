@@ -1,0 +1,469 @@
+//! Watches this node and its pods on the API server, and turns changes into runtime events.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use codeco_actors::kubernetes::WatchBackoff;
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::resources::Resources;
+use codeco_protocol::taints::{Taint, TaintEffect, Toleration, untolerated};
+use codeco_protocol::token::Token;
+use codeco_protocol::units::Micros;
+use codeco_protocol::workload::Workload;
+use futures::StreamExt as _;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt as _;
+use kube::api::Api;
+use kube::runtime::WatchStreamExt as _;
+use kube::runtime::watcher::{self, Event, watcher};
+use tokio::sync::oneshot;
+
+use super::fenced::{GuardedReplicas, guarded_pod_name, is_fenced};
+use super::{Shared, node, pods};
+use crate::runtime::{
+    REPLICA_COUNT_MAX, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind, boot_now,
+};
+
+/// Maximum back-off for re-establishing a watch. The agents of all nodes retry at the same time.
+const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// Delay before retrying the deletion of a pod that the kubelet has rejected.
+const CLEAR_RETRY: Duration = Duration::from_secs(2);
+/// Maximum number of remembered runs whose pod may still be created after they were stopped.
+const LATE_MAX: usize = 1_024;
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) runs: BTreeMap<ReplicaId, PodRun>,
+    /// Resource usage that the ledger has not reserved, by pod uid: all of a foreign pod, and any amount that
+    /// admission added to a managed pod.
+    foreign: BTreeMap<String, Resources>,
+    /// During a relist: the previously known pods that have not been listed yet. Those remaining at the end
+    /// are gone.
+    missing: Option<BTreeSet<String>>,
+    taints: Vec<Taint>,
+    capacity: Resources,
+    /// State of the fenced replicas.
+    pub(super) guarded: GuardedReplicas,
+    /// Runs that were stopped while the creation of their pod was uncertain. The pod may still appear.
+    pub(super) late: VecDeque<(ReplicaId, Token)>,
+    /// Checkpoints that runs have left for their next copies: the container's name and its termination
+    /// message.
+    pub(super) checkpoints: BTreeMap<ReplicaId, (Token, (String, String))>,
+}
+
+#[derive(Debug)]
+pub(super) struct PodRun {
+    pub(super) replica: RunningReplica,
+    pub(super) pod: String,
+    /// Uid of the pod, once it is known.
+    pub(super) uid: Option<String>,
+    /// True if the API server has confirmed that the pod exists. A stop must also search for a pod whose
+    /// creation was not confirmed.
+    pub(super) pod_confirmed: bool,
+    pub(super) stopping: bool,
+    tolerations: Vec<Toleration>,
+    /// True if the agent was notified that another party is evicting the pod.
+    leaving: bool,
+    /// The reason why the kubelet has rejected the pod.
+    rejected: Option<String>,
+    /// The last reported reason why the pod is not ready.
+    unready_reason: Option<String>,
+}
+
+impl State {
+    /// Saves a pod's termination message, which disappears when the pod is deleted.
+    fn save_checkpoint(&mut self, workload: &Workload, pod: &Pod) {
+        let (replica, token) = (&workload.replica, workload.token);
+        let is_old = self.checkpoints.get(replica).is_some_and(|(known, _)| *known > token);
+        if let Some(left) = pods::checkpoint_message(pod).filter(|_| is_fenced(workload) && !is_old) {
+            if self.checkpoints.len() >= REPLICA_COUNT_MAX {
+                self.checkpoints.pop_first();
+            }
+            self.checkpoints.insert(replica.clone(), (token, left));
+        }
+    }
+}
+
+impl PodRun {
+    pub(super) fn new(workload: Workload, pod: String) -> Self {
+        let (phase, started_at) = (ReplicaPhase::Starting, boot_now());
+        let tolerations = pods::tolerations(&workload);
+        let known = RunningReplica { workload, phase, pid: None, started_at, restarts: 0 };
+        Self {
+            replica: known,
+            pod,
+            uid: None,
+            pod_confirmed: false,
+            stopping: false,
+            tolerations,
+            leaving: false,
+            rejected: None,
+            unready_reason: None,
+        }
+    }
+
+    /// Returns the taint that evicts this run, or that prevents recreating a pod which another party has
+    /// deleted.
+    fn evicting_taint<'a>(&self, taints: &'a [Taint]) -> Option<&'a Taint> {
+        let (ends, keeps): (Vec<&Taint>, Vec<&Taint>) = taints
+            .iter()
+            .filter(|taint| untolerated(std::slice::from_ref(*taint), &self.tolerations).is_some())
+            .partition(|taint| taint.effect == TaintEffect::NoExecute);
+        let is_ended = self.replica.phase == ReplicaPhase::Stopping;
+        ends.first().or_else(|| keeps.first().filter(|_| is_ended)).copied()
+    }
+}
+
+/// Watches the node and its pods until the runtime is dropped.
+pub(super) async fn follow(shared: Arc<Shared>, mut dropped: oneshot::Receiver<()>) {
+    let here = watcher::Config::default().fields(&format!("spec.nodeName={}", shared.node));
+    let pods = watcher(Api::<Pod>::all(shared.client.clone()), here)
+        .backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
+    let own = watcher::Config::default().fields(&format!("metadata.name={}", shared.node));
+    let nodes = watcher(Api::<Node>::all(shared.client.clone()), own)
+        .backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
+    let (mut pods, mut nodes) = (std::pin::pin!(pods), std::pin::pin!(nodes));
+    let (mut away, mut is_there) = (false, true);
+    loop {
+        let failed = tokio::select! {
+            event = pods.next() => match event {
+                Some(Ok(event)) => {
+                    away = false;
+                    shared.on_pod_event(event);
+                    None
+                }
+                Some(Err(error)) => Some(error),
+                None => return,
+            },
+            event = nodes.next() => match event {
+                Some(Ok(Event::Init)) => {
+                    is_there = false;
+                    None
+                }
+                Some(Ok(Event::InitApply(node) | Event::Apply(node))) => {
+                    is_there = true;
+                    shared.on_node_changed(Some(&node));
+                    None
+                }
+                Some(Ok(Event::InitDone)) if is_there => None,
+                Some(Ok(Event::InitDone | Event::Delete(_))) => {
+                    shared.on_node_changed(None);
+                    None
+                }
+                Some(Err(error)) => Some(error),
+                None => return,
+            },
+            _ = &mut dropped => return,
+        };
+        if let Some(error) = failed
+            && !std::mem::replace(&mut away, true)
+        {
+            tracing::warn!(%error, "node and pods cannot be watched; trying again, what runs goes on");
+        }
+    }
+}
+
+impl Shared {
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn on_pod_event(self: &Arc<Self>, event: Event<Pod>) {
+        match event {
+            Event::Init => {
+                let mut state = self.state();
+                let ours = state.runs.values().filter_map(|run| run.uid.clone());
+                state.missing = Some(ours.chain(state.foreign.keys().cloned()).collect());
+                return;
+            }
+            Event::InitApply(pod) => {
+                if let Some(missing) = &mut self.state().missing {
+                    missing.remove(&pod.uid().unwrap_or_default());
+                }
+                self.on_pod_applied(&pod);
+                return;
+            }
+            Event::InitDone => {
+                let gone = self.state().missing.take().unwrap_or_default();
+                gone.iter().for_each(|uid| self.on_pod_deleted(uid));
+            }
+            Event::Apply(pod) => self.on_pod_applied(&pod),
+            Event::Delete(pod) => {
+                if let Some(workload) = pods::workload_of(&pod) {
+                    self.state().save_checkpoint(&workload, &pod);
+                }
+                self.on_pod_deleted(&pod.uid().unwrap_or_default());
+            }
+        }
+        self.publish_capacity();
+        self.watch_events.send_modify(|count| *count += 1);
+    }
+
+    /// Handles the creation, update or deletion of the node.
+    pub(super) fn on_node_changed(&self, found: Option<&Node>) {
+        {
+            let mut state = self.state();
+            state.capacity = found.map(node::capacity_of).unwrap_or_default();
+            state.taints = found.map_or_else(node::deleted_node_taints, node::taints_of);
+        }
+        self.publish_capacity();
+        self.emit_leaving();
+    }
+
+    /// Returns a taint that prevents `workload` from starting on this node.
+    pub(super) fn taint_against(&self, workload: &Workload) -> Option<Taint> {
+        let tolerations = pods::tolerations(workload);
+        untolerated(&self.state().taints, &tolerations).cloned()
+    }
+
+    /// Handles the creation or update of a pod.
+    pub(super) fn on_pod_applied(self: &Arc<Self>, pod: &Pod) {
+        let uid = pod.uid().unwrap_or_default();
+        let mut state = self.state();
+        let Some(workload) = pods::workload_of(pod) else {
+            state.foreign.insert(uid, pods::foreign_usage_of(pod));
+            return;
+        };
+        // Admission controllers may have added resources beyond the reservation.
+        let added = pods::requests_of(pod).minus(&workload.spec.resources);
+        state.foreign.insert(uid.clone(), added);
+        let (mut phase, restarts) = pods::phase_of(pod);
+        if is_fenced(&workload) {
+            phase = state.fenced_phase(&workload, pod, phase);
+            state.save_checkpoint(&workload, pod);
+        }
+        let (replica, token) = (workload.replica.clone(), workload.token);
+        if state.late.contains(&(replica.clone(), token)) {
+            drop(state);
+            tracing::warn!(%replica, pod = pod.name_any(), "made after its end: taken away");
+            self.delete_in_background(pod, None);
+            return;
+        }
+        if state.runs.get(&replica).is_some_and(|run| run.replica.workload.token > token) {
+            // The pod belongs to an earlier run, which is being stopped.
+            return;
+        }
+        let fresh = || {
+            let mut run = PodRun::new(workload.clone(), pod.name_any());
+            run.replica.restarts = restarts;
+            run
+        };
+        let run = state.runs.entry(replica.clone()).or_insert_with(fresh);
+        if run.replica.workload.token < token {
+            *run = fresh();
+        }
+        (run.uid, run.pod_confirmed) = (Some(uid), true);
+        let (before, again) = (run.replica.phase.clone(), restarts > run.replica.restarts);
+        (run.replica.phase, run.replica.restarts) = (phase.clone(), restarts);
+        if let Some(why) = pods::rejection_of(pod).filter(|_| !run.stopping) {
+            let is_news = run.rejected.replace(why).is_none();
+            drop(state);
+            if is_news {
+                self.delete_in_background(pod, Some((replica, token)));
+            }
+            return;
+        }
+        // The phase events below supersede an earlier `Leaving` event, so it must be sent again after them.
+        let was_leaving = phase != before && std::mem::take(&mut run.leaving);
+        let is_awaited = matches!(phase, ReplicaPhase::Starting | ReplicaPhase::BackingOff)
+            && !run.stopping
+            && !run.leaving;
+        let trouble = super::unready::reason(pod, !is_fenced(&workload)).filter(|_| is_awaited);
+        let is_new_trouble = std::mem::replace(&mut run.unready_reason, trouble.clone()) != trouble;
+        drop(state);
+        if let Some(message) = trouble.filter(|_| is_new_trouble) {
+            self.emit(&replica, token, RuntimeEventKind::Unready { message });
+        }
+        if phase != before && phase == ReplicaPhase::BackingOff && is_fenced(&workload) {
+            self.schedule_restart(&workload, pod);
+        } else {
+            self.emit_phase_change(&workload, &before, &phase, again);
+        }
+        if was_leaving || phase == ReplicaPhase::Stopping {
+            self.emit_leaving();
+        }
+    }
+
+    fn emit_phase_change(
+        &self,
+        workload: &Workload,
+        before: &ReplicaPhase,
+        phase: &ReplicaPhase,
+        again: bool,
+    ) {
+        let container = || workload.spec.containers.first().map(|c| c.name.clone()).unwrap_or_default();
+        let emit = |kind| self.emit(&workload.replica, workload.token, kind);
+        if again {
+            emit(RuntimeEventKind::Restarting { container: container(), delay: Micros(0) });
+        }
+        // A container may have exited and restarted between two status updates of the kubelet.
+        if phase == before && !(again && *phase == ReplicaPhase::Running) {
+            return;
+        }
+        match phase {
+            ReplicaPhase::Running => emit(RuntimeEventKind::Ready),
+            ReplicaPhase::Finished => emit(RuntimeEventKind::Finished),
+            ReplicaPhase::Failed { message } => {
+                emit(RuntimeEventKind::Failed { message: message.clone() });
+            }
+            // The replica is no longer ready.
+            _ if *before == ReplicaPhase::Running => {
+                emit(RuntimeEventKind::Started { container: container(), pid: None });
+            }
+            _ => {}
+        }
+    }
+
+    /// Emits `Leaving` for replicas that are being evicted and cannot return to this node, so that the next
+    /// copy starts early. Also reports replicas that can stay after all.
+    fn emit_leaving(&self) {
+        let mut news = Vec::new();
+        {
+            let State { runs, taints, .. } = &mut *self.state();
+            for (replica, run) in runs.iter_mut().filter(|(_, run)| !run.stopping && run.rejected.is_none()) {
+                let taint = run.evicting_taint(taints);
+                if std::mem::replace(&mut run.leaving, taint.is_some()) == taint.is_some() {
+                    continue;
+                }
+                let kind = match taint {
+                    Some(taint) => {
+                        RuntimeEventKind::Leaving { message: format!("its node has the taint {taint}") }
+                    }
+                    None if run.replica.phase == ReplicaPhase::Running => RuntimeEventKind::Ready,
+                    None => RuntimeEventKind::Started { container: String::new(), pid: None },
+                };
+                news.push((replica.clone(), run.replica.workload.token, kind));
+            }
+        }
+        news.into_iter().for_each(|(replica, token, kind)| self.emit(&replica, token, kind));
+    }
+
+    /// Handles a deleted pod. Its containers are gone too, unless the deletion was forced or the node was
+    /// deleted: the API server then forgets a pod that the kubelet has not stopped yet. For a fenced replica,
+    /// the guard must therefore confirm that nothing is left.
+    fn on_pod_deleted(self: &Arc<Self>, uid: &str) {
+        let mut state = self.state();
+        state.foreign.remove(uid);
+        let run = state.runs.iter_mut().find(|(_, run)| run.uid.as_deref() == Some(uid));
+        let Some((replica, run)) = run else { return };
+        if !is_fenced(&run.replica.workload) {
+            let replica = replica.clone();
+            drop(state);
+            return self.remove_run(&replica, uid);
+        }
+        let (replica, token) = (replica.clone(), run.replica.workload.token);
+        drop(state);
+        self.remove_run_when_confirmed(replica, token, uid.to_owned());
+    }
+
+    fn remove_run_when_confirmed(self: &Arc<Self>, replica: ReplicaId, token: Token, uid: String) {
+        let shared = Arc::clone(self);
+        tokio::spawn(async move {
+            while let Err(error) = shared.confirm_stopped(&replica, token).await {
+                tracing::warn!(%replica, %error, "its pod is gone, and whether anything of it still runs is unknown; asking again");
+                tokio::time::sleep(CLEAR_RETRY).await;
+            }
+            shared.remove_run(&replica, &uid);
+            shared.publish_capacity();
+            shared.watch_events.send_modify(|count| *count += 1);
+        });
+    }
+
+    /// Cleans up runs that the guard knows but the API server does not. Their pods were deleted while no
+    /// agent was running.
+    pub(super) fn recover_orphaned_runs(self: &Arc<Self>, guarded: Vec<RunningReplica>) {
+        for mut left in guarded.into_iter().filter(|run| !run.phase.is_ended()) {
+            let (replica, token) = (left.workload.replica.clone(), left.workload.token);
+            // A placeholder for the pod's uid, which is no longer known.
+            let uid = format!("{replica}/{token}");
+            let mut state = self.state();
+            if state.runs.contains_key(&replica) {
+                continue;
+            }
+            let mut run = PodRun::new(left.workload.clone(), guarded_pod_name(&left.workload));
+            left.phase = ReplicaPhase::Stopping;
+            (run.replica, run.uid, run.pod_confirmed) = (left, Some(uid.clone()), true);
+            state.runs.insert(replica.clone(), run);
+            drop(state);
+            self.remove_run_when_confirmed(replica, token, uid);
+        }
+    }
+
+    /// Removes a run of which nothing is left, and emits the matching event.
+    fn remove_run(&self, replica: &ReplicaId, uid: &str) {
+        let mut state = self.state();
+        if state.runs.get(replica).is_none_or(|run| run.uid.as_deref() != Some(uid)) {
+            return;
+        }
+        let Some(mut run) = state.runs.remove(replica) else { return };
+        let was = std::mem::replace(&mut run.replica.phase, ReplicaPhase::Stopping);
+        let ousted = run.evicting_taint(&state.taints).map(|taint| {
+            format!("somebody else has deleted its pod {}, and its node has the taint {taint}", run.pod)
+        });
+        drop(state);
+        if run.stopping {
+            return;
+        }
+        let kind = match run.rejected.or(ousted) {
+            Some(message) => RuntimeEventKind::Rejected { message },
+            None if was == ReplicaPhase::BackingOff => RuntimeEventKind::Lost {
+                message: format!("its pod {} has ended; there will be another one", run.pod),
+            },
+            None => {
+                RuntimeEventKind::Lost { message: format!("somebody else has deleted its pod {}", run.pod) }
+            }
+        };
+        self.emit(replica, run.replica.workload.token, kind);
+    }
+
+    /// Remembers a run that was stopped while the creation of its pod was uncertain. The API server may still
+    /// create the pod.
+    pub(super) fn expect_late_pod(&self, replica: &ReplicaId, token: Token) {
+        let mut state = self.state();
+        if state.late.len() >= LATE_MAX {
+            state.late.pop_front();
+        }
+        state.late.push_back((replica.clone(), token));
+    }
+
+    /// Deletes a pod that is not running or must not run. Retries until that succeeds or `run` is gone.
+    fn delete_in_background(self: &Arc<Self>, pod: &Pod, run: Option<(ReplicaId, Token)>) {
+        let (shared, name, uid) = (Arc::clone(self), pod.name_any(), pod.uid());
+        let namespace = pod.namespace().unwrap_or_default();
+        tokio::spawn(async move {
+            loop {
+                let wanted = run.as_ref().is_none_or(|(replica, token)| {
+                    let state = shared.state();
+                    state.runs.get(replica).is_some_and(|run| run.replica.workload.token == *token)
+                });
+                // A refusal means that the pod is gone, or that another pod has its name.
+                match shared.delete(&namespace, &name, uid.clone()).await {
+                    Err(error) if wanted && !error.is_refusal() => tokio::time::sleep(CLEAR_RETRY).await,
+                    _ => return,
+                }
+            }
+        });
+    }
+
+    pub(super) fn emit(&self, replica: &ReplicaId, token: Token, kind: RuntimeEventKind) {
+        // If the queue is full, the event is dropped. The agent lists all replicas when it restarts, and
+        // later changes are still sent.
+        if self.events.try_send(RuntimeEvent { replica: replica.clone(), token, kind }).is_err() {
+            tracing::warn!(%replica, "the agent does not take what the runtime tells");
+        }
+    }
+
+    pub(super) fn publish_capacity(&self) {
+        let state = self.state();
+        let foreign = state.foreign.values().fold(Resources::default(), |sum, taken| sum.plus(taken));
+        let (capacity, taints) = (state.capacity.clone(), state.taints.clone());
+        drop(state);
+        self.capacity.send_if_modified(|room| {
+            let now = super::NodeCapacity { capacity, foreign, taints };
+            let changed = *room != now;
+            *room = now;
+            changed
+        });
+    }
+}

@@ -1,0 +1,352 @@
+//! The candidate and leader roles. The elector drives the lead and replicates its records. It holds back the
+//! lead's other outputs until a majority of the voters has stored the records before them and this member's
+//! own lease is valid.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use codeco_protocol::election::{ElectionMessage, PAGE_BYTES_MAX, Position};
+use codeco_protocol::ids::{Incarnation, MemberId};
+use codeco_protocol::token::Term;
+use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::wire;
+
+use super::super::electorate::{Electorate, Voter};
+use super::super::quorum::QuorumTracker;
+use super::record::{ElectionRecord, Entry};
+use super::replication::FollowerProgress;
+use super::{Elector, ElectorNote, ElectorOutput, RaftRole};
+use crate::lead::{Lead, LeadInput, LeadOutput};
+use crate::lease::LeaseConfig;
+
+/// Number of this term's records kept for lagging voters. A voter that lags further gets a snapshot.
+const LOG_MAX: usize = 1_024;
+/// Minimum interval between lead ticks triggered by election messages. These are frequent, since every voter
+/// acknowledges every record.
+const LEAD_TICK_INTERVAL: Micros = Micros::from_millis(10);
+/// Maximum number of held-back outputs. At this limit, the lead's inputs are dropped.
+const HELD_BACK_MAX: usize = 16_384;
+
+/// The state of a candidate and, once it is elected, of the leader for that term.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Leadership {
+    pub(super) quorum: QuorumTracker,
+    /// True once a majority has voted for this term.
+    pub(super) elected: bool,
+    /// The other voters, and the learners.
+    pub(super) followers: BTreeMap<MemberId, FollowerProgress>,
+    /// The latest records, encoded. `None` marks a record too large for one message, which needs a snapshot
+    /// instead.
+    pub(super) log: VecDeque<(u64, Option<Vec<u8>>)>,
+    /// Held-back outputs of the lead, each with the sequence number that a majority must store first.
+    held_back: VecDeque<(u64, LeadOutput)>,
+    next_heartbeat: BootTime,
+    candidacy_deadline: BootTime,
+    pub(super) next_reconfigure: BootTime,
+    next_send: BootTime,
+    /// The minimum time for which a vote binds a voter that lacks this term's records. Such a vote grants a
+    /// lease of this length.
+    pub(super) initial_lease: Micros,
+    /// The position of the last record at the start of the candidacy; `initial_lease` is based on the records
+    /// up to there.
+    pub(super) candidacy_position: Option<Position>,
+}
+
+impl Leadership {
+    pub(super) fn candidate(
+        now: BootTime,
+        me: Voter,
+        term: Term,
+        electorate: Electorate,
+        first_nonce: u64,
+        lease: &LeaseConfig,
+    ) -> Self {
+        let others = electorate.voters().filter(|(voter, _)| *voter != me);
+        let followers =
+            others.map(|(voter, _)| (voter.member, FollowerProgress::new(now, Some(voter.incarnation))));
+        Self {
+            followers: followers.collect(),
+            quorum: QuorumTracker::new(term, electorate, first_nonce),
+            elected: false,
+            log: VecDeque::new(),
+            held_back: VecDeque::new(),
+            next_heartbeat: now,
+            candidacy_deadline: now + lease.duration,
+            next_reconfigure: now,
+            next_send: now,
+            initial_lease: lease.duration,
+            candidacy_position: None,
+        }
+    }
+
+    /// Returns `true` if a majority has stored the term's snapshot and is certainly still bound by its votes.
+    ///
+    /// A voter learns from the records how long a vote binds. A lagging voter uses its own setting, which may
+    /// be shorter than any this lead knows. Its vote counts for the election, but not for the right to act.
+    pub(super) fn may_act(&self, now: BootTime) -> bool {
+        let bound = |voter: Voter| match self.followers.get(&voter.member) {
+            _ if voter.member == self.quorum.term().owner => Some(self.quorum.granted_until(voter)),
+            follower => {
+                follower.filter(|of| of.incarnation == Some(voter.incarnation)).map(|of| of.bound_until)
+            }
+        };
+        self.quorum.may_act(now)
+            && self.quorum.electorate().quorum_value(bound).is_some_and(|until| now < until)
+    }
+
+    /// Makes the next heartbeat due at once, for a voter that has just caught up.
+    pub(super) fn heartbeat_now(&mut self, now: BootTime) {
+        self.next_heartbeat = self.next_heartbeat.min(now);
+    }
+
+    pub(super) fn next_tick(&self) -> BootTime {
+        let next = self.next_heartbeat.min(self.next_send);
+        if self.elected { next.min(self.next_reconfigure) } else { next.min(self.candidacy_deadline) }
+    }
+}
+
+impl Elector {
+    /// Runs the timers of a candidate or leader.
+    pub(super) fn tick_leadership(&mut self, now: BootTime, lead_ticked: bool, out: &mut Vec<ElectorOutput>) {
+        self.revert_failed_addition(now, out);
+        let RaftRole::Leader(reign) = &self.role else { return };
+        if !reign.elected && reign.candidacy_deadline <= now {
+            self.step_down(now, "not elected", out);
+            self.withdraw(now);
+            return;
+        }
+        // During the grace period this member stays leader but may not act. Late answers may still renew its
+        // lease, if no other member runs for election.
+        let lease = self.lease().duration;
+        let more = lease.0.saturating_mul(self.backoff.factor(reign.quorum.lease_until(), lease) - 1);
+        let grace = Micros((self.config.lead.lease.duration.0 / 2).saturating_add(more));
+        let lapsed = reign.elected && now >= reign.quorum.lease_until() + grace;
+        if lapsed {
+            self.step_down(now, "a majority of the voters does not answer", out);
+            self.withdraw(now);
+            return;
+        }
+        if reign.next_heartbeat <= now {
+            self.request_votes(now, out);
+        }
+        self.become_leader_if_elected(now, out);
+        if !matches!(&self.role, RaftRole::Leader(leadership) if leadership.elected) {
+            return;
+        }
+        if !lead_ticked {
+            self.feed_lead(now, vec![LeadInput::Tick], out);
+        }
+        self.reconfigure(now, out);
+        self.replicate(now, out);
+        self.release_committed_outputs(now, out);
+    }
+
+    /// Requests votes or, once elected, lease renewals. It asks three times per lease, so that two lost
+    /// answers do no harm.
+    pub(super) fn request_votes(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+        let (lease, me, last) = (self.lease(), self.me(), self.voter_state.last());
+        let resend = self.config.lead.resend;
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        let every = Micros(lease.duration.0 / 3);
+        leadership.next_heartbeat = now + if leadership.elected { every } else { every.min(resend) };
+        let term = leadership.quorum.term();
+        if self.voter_state.grant(now, term, last, &lease).is_ok() {
+            let nonce = leadership.quorum.start_request(now, me);
+            leadership.quorum.on_granted(me, nonce, lease.duration);
+        }
+        let mut messages = Vec::new();
+        for (member, follower) in &leadership.followers {
+            let Some(life) = follower.incarnation else { continue };
+            let nonce = leadership.quorum.start_request(now, Self::as_voter(*member, life));
+            messages.push((*member, ElectionMessage::Ask { life, nonce, term, last, pre_vote: false }));
+        }
+        for (to, message) in messages {
+            self.send(to, message, out);
+        }
+    }
+
+    pub(super) fn handle_vote_granted(
+        &mut self,
+        now: BootTime,
+        voter: Voter,
+        nonce: u64,
+        term: Term,
+        last: Position,
+        out: &mut Vec<ElectorOutput>,
+    ) {
+        let duration = self.lease().duration;
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        if leadership.quorum.term() != term {
+            return;
+        }
+        // The term's first snapshot includes the record of the lease duration.
+        let knows_lease = last.term == term;
+        let is_new = leadership.quorum.on_granted(
+            voter,
+            nonce,
+            if knows_lease { duration } else { leadership.initial_lease },
+        );
+        if let Some(follower) = leadership.followers.get_mut(&voter.member)
+            && is_new
+            && follower.incarnation == Some(voter.incarnation)
+            && (knows_lease || Some(last) == leadership.candidacy_position)
+        {
+            follower.bound_until = leadership.quorum.granted_until(voter);
+        }
+        self.update_progress(now, voter, last);
+        self.become_leader_if_elected(now, out);
+    }
+
+    /// Becomes leader once a majority has voted.
+    pub(super) fn become_leader_if_elected(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+        let me = self.me();
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        if leadership.elected || now >= leadership.quorum.lease_until() {
+            return;
+        }
+        let at = leadership.quorum.last();
+        if self.voter_state.install(at).is_err() {
+            return;
+        }
+        leadership.elected = true;
+        leadership.quorum.on_stored(me, at);
+        let term = at.term;
+        out.push(ElectorOutput::Journal(ElectionRecord::Elected(term)));
+        out.push(ElectorOutput::Note(ElectorNote::Elected(term)));
+        let was_warm = std::mem::replace(&mut self.warm, true);
+        let input = if was_warm { LeadInput::StartTerm(term) } else { LeadInput::StartTermCold(term) };
+        self.feed_lead(now, vec![input], out);
+    }
+
+    /// Returns `true` if the lead has checked its timers within `LEAD_TICK_INTERVAL`.
+    pub(super) fn lead_ticked_recently(&self, now: BootTime) -> bool {
+        matches!(&self.role, RaftRole::Leader(leadership) if leadership.elected)
+            && now < self.lead.reconciled_at() + LEAD_TICK_INTERVAL
+    }
+
+    /// Feeds inputs to the lead. Its records are appended to the log; its other outputs are held back until a
+    /// majority has stored them.
+    pub(super) fn feed_lead(&mut self, now: BootTime, inputs: Vec<LeadInput>, out: &mut Vec<ElectorOutput>) {
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        if !leadership.elected || leadership.held_back.len() >= HELD_BACK_MAX {
+            return;
+        }
+        let mut decided = Vec::new();
+        self.lead.set_own_lease(leadership.quorum.lease_until());
+        self.lead.handle_all(now, inputs, &mut decided);
+        self.handle_lead_outputs(now, decided, out);
+    }
+
+    fn handle_lead_outputs(&mut self, now: BootTime, decided: Vec<LeadOutput>, out: &mut Vec<ElectorOutput>) {
+        let mut needs = None;
+        for output in decided {
+            match output {
+                LeadOutput::Journal(record) => self.append(Entry::Lead(record), out),
+                LeadOutput::NeedsTerm(above) => needs = Some(above),
+                other => {
+                    if let RaftRole::Leader(leadership) = &mut self.role {
+                        leadership.held_back.push_back((leadership.quorum.last().sequence, other));
+                    }
+                }
+            }
+        }
+        if let Some(above) = needs {
+            self.term_floor = self.term_floor.max(above);
+            self.step_down(now, "a higher term is known", out);
+            self.start_pre_vote(now, out);
+        }
+    }
+
+    /// Runs an operator's command on the lead. Returns `None` if this member does not lead.
+    ///
+    /// The resulting records and outputs are replicated and held back as usual, but the result is returned
+    /// before a majority has stored them.
+    pub fn command<T>(
+        &mut self,
+        now: BootTime,
+        out: &mut Vec<ElectorOutput>,
+        command: impl FnOnce(&mut Lead, BootTime, &mut Vec<LeadOutput>) -> T,
+    ) -> Option<T> {
+        if !self.is_leading(now) {
+            return None;
+        }
+        let mut decided = Vec::new();
+        let answer = command(&mut self.lead, now, &mut decided);
+        self.handle_lead_outputs(now, decided, out);
+        self.tick_role(now, false, out);
+        Some(answer)
+    }
+
+    /// Appends an entry to the log. [`Elector::replicate`] sends it to the voters.
+    fn append(&mut self, entry: Entry, out: &mut Vec<ElectorOutput>) {
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        let at = leadership.quorum.append();
+        self.store(at, entry, out);
+    }
+
+    /// Journals an entry whose position is already assigned.
+    pub(super) fn store(&mut self, at: Position, entry: Entry, out: &mut Vec<ElectorOutput>) {
+        let me = self.me();
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        let taken = self.voter_state.accept(at);
+        debug_assert_eq!(taken, Ok(at), "a lead's own records are in order");
+        leadership.quorum.on_stored(me, at);
+        let bytes = wire::encode(&entry).ok().filter(|bytes| bytes.len() <= PAGE_BYTES_MAX);
+        leadership.log.push_back((at.sequence, bytes));
+        if leadership.log.len() > LOG_MAX {
+            leadership.log.pop_front();
+        }
+        out.push(ElectorOutput::Journal(ElectionRecord::Appended { at, entry }));
+    }
+
+    /// Releases the held-back outputs whose records a majority has now stored. The lease is checked here,
+    /// after the acknowledgements have arrived.
+    fn release_committed_outputs(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        if !leadership.may_act(now) {
+            return;
+        }
+        let Some(committed) = leadership.quorum.committed() else { return };
+        while let Some((_, output)) = leadership.held_back.pop_front_if(|(after, _)| *after <= committed) {
+            match output {
+                LeadOutput::Send { message, .. } if !self.lead.is_order_current(now, &message) => {}
+                LeadOutput::Send { to, message } => out.push(ElectorOutput::Send { to, message }),
+                other => out.push(ElectorOutput::Lead(other)),
+            }
+        }
+    }
+
+    /// Ends the leadership or candidacy and drops all held-back outputs. This member's vote for itself is
+    /// released, because it applied only to the term that is now over.
+    pub(super) fn step_down(&mut self, now: BootTime, why: &'static str, out: &mut Vec<ElectorOutput>) {
+        if let RaftRole::Leader(leadership) = std::mem::replace(&mut self.role, RaftRole::Follower) {
+            self.backoff.on_term_end(leadership.quorum.lease_until(), self.config.lease.duration);
+            self.electorate = Some(leadership.quorum.electorate().clone());
+            self.voter_state.release(self.config.lead.id);
+            if leadership.elected {
+                self.lead.step_down();
+                out.push(ElectorOutput::Note(ElectorNote::SteppedDown(leadership.quorum.term(), why)));
+            }
+        }
+        self.not_before = self.not_before.max(now);
+    }
+
+    pub(super) fn set_next_send(&mut self, at: BootTime) {
+        if let RaftRole::Leader(leadership) = &mut self.role {
+            leadership.next_send = at;
+        }
+    }
+
+    /// Handles a member's report of its journal's incarnation.
+    pub(super) fn handle_incarnation(&mut self, now: BootTime, from: MemberId, life: Incarnation) {
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        if let Some(follower) = leadership.followers.get_mut(&from)
+            && follower.incarnation != Some(life)
+        {
+            if let Some(old) = follower.incarnation {
+                leadership.quorum.forget(Self::as_voter(from, old));
+            }
+            *follower = FollowerProgress::new(now, Some(life));
+            leadership.next_heartbeat = now;
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Membership changes: the lead keeps the number of voters suited to the cluster's size, and replaces lost
+//! voters.
+//!
+//! Two voters tolerate no more failures than one, so there are one, three or, in a large cluster, five. A
+//! future voter starts as a learner: it receives all records and grants its lease, so that it is useful as
+//! soon as it counts. Then the electorate changes by this one voter. If the change costs the lead its
+//! majority, it is reverted.
+
+use std::collections::BTreeSet;
+
+use codeco_protocol::election::{ElectionMessage, Position};
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::BootTime;
+
+use super::super::electorate::{Electorate, VOTERS_MAX, Voter, VoterRole};
+use super::record::Entry;
+use super::replication::FollowerProgress;
+use super::{Elector, ElectorNote, ElectorOutput, RaftRole};
+
+/// Minimum number of nodes for three voters.
+const THREE_VOTERS_MIN_NODES: usize = 3;
+/// Minimum number of nodes for five voters.
+const FIVE_VOTERS_MIN_NODES: usize = 9;
+
+/// Returns the target number of voters for a cluster of `nodes` nodes.
+fn target_voters(nodes: usize) -> usize {
+    match nodes {
+        0..THREE_VOTERS_MIN_NODES => 1,
+        THREE_VOTERS_MIN_NODES..FIVE_VOTERS_MIN_NODES => 3,
+        _ => 5,
+    }
+}
+
+/// A voter that must be replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct LostVoter {
+    voter: Voter,
+    /// True if the member has reported a new incarnation, so this voter can never return. False if it has
+    /// only been silent for long.
+    journal_lost: bool,
+}
+
+/// Returns the next step in replacing a lost voter by a ready learner: the voter, and `true` to add it or
+/// `false` to remove it.
+///
+/// A voter that lost its journal is removed before another is added, since it can only count against the
+/// majority. A silent voter still has its records and may return, which helps if another voter fails during
+/// the change. So it is removed only after its replacement is added, unless the electorate is full.
+fn next_replacement_step(voters: usize, gone: &[LostVoter], ready: &[Voter]) -> Option<(Voter, bool)> {
+    let first = *gone.iter().find(|gone| gone.journal_lost).or(gone.first())?;
+    if voters.is_multiple_of(2) {
+        return Some((first.voter, false));
+    }
+    let next = *ready.first()?;
+    let adds = !first.journal_lost && voters < VOTERS_MAX;
+    Some(if adds { (next, true) } else { (first.voter, false) })
+}
+
+impl Elector {
+    pub(super) fn reconfigure(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+        let (me, resend, lost_after) = (self.me(), self.config.lead.resend, self.config.lost_after);
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        // An even number of voters is only an intermediate step and tolerates no more failures than one voter
+        // less, so continue without waiting.
+        let between = leadership.quorum.electorate().voters().count() % 2 == 0;
+        if (leadership.next_reconfigure > now && !between) || !leadership.may_act(now) {
+            return;
+        }
+        leadership.next_reconfigure = now + resend;
+        let present: BTreeSet<MemberId> = self
+            .lead
+            .members()
+            .filter(|(_, member)| member.reported.is_some() && !member.lost)
+            .map(|(node, _)| node)
+            .collect();
+        let voters: Vec<Voter> = leadership.quorum.electorate().voters().map(|(voter, _)| voter).collect();
+        let gone = |voter: &Voter| {
+            let follower = leadership.followers.get(&voter.member);
+            let for_good = follower.and_then(|f| f.incarnation).is_some_and(|life| life != voter.incarnation);
+            let silent =
+                follower.is_none_or(|f| f.incarnation.is_none() || now.since(f.last_contact) >= lost_after);
+            (*voter != me && (for_good || silent))
+                .then_some(LostVoter { voter: *voter, journal_lost: for_good })
+        };
+        let gone: Vec<LostVoter> = voters.iter().filter_map(gone).collect();
+        let is_gone = |voter: &&Voter| gone.iter().any(|gone| gone.voter == **voter);
+        let sound: Vec<Voter> = voters.iter().filter(|voter| !is_gone(voter)).copied().collect();
+        let missing = target_voters(present.len()).saturating_sub(sound.len());
+        let votes = |member: &MemberId| sound.iter().any(|voter| voter.member == *member);
+        // Current learners stay chosen; others are added in the order of their ids.
+        let known: Vec<MemberId> = leadership.followers.keys().copied().collect();
+        let mut learners: Vec<MemberId> =
+            known.into_iter().filter(|member| present.contains(member) && !votes(member)).collect();
+        learners.extend(present.iter().copied().filter(|member| !votes(member) && *member != me.member));
+        let mut seen = BTreeSet::new();
+        learners.retain(|member| seen.insert(*member));
+        learners.truncate(missing);
+        let keep: BTreeSet<MemberId> =
+            voters.iter().map(|voter| voter.member).chain(learners.iter().copied()).collect();
+        leadership.followers.retain(|member, _| keep.contains(member));
+        let mut invited = Vec::new();
+        let mut ready = Vec::new();
+        let end = leadership.quorum.last();
+        for member in &learners {
+            let follower =
+                leadership.followers.entry(*member).or_insert_with(|| FollowerProgress::new(now, None));
+            match follower.incarnation {
+                None if follower.next_invite <= now => {
+                    follower.next_invite = now + resend;
+                    invited.push(*member);
+                }
+                None => {}
+                Some(life) => {
+                    let voter = Self::as_voter(*member, life);
+                    let near = leadership.quorum.stored_by(voter).is_some_and(|at| at + 8 >= end.sequence);
+                    if near && follower.bound_until > now {
+                        ready.push(voter);
+                    }
+                }
+            }
+        }
+        let change = if !gone.is_empty() {
+            next_replacement_step(voters.len(), &gone, &ready)
+        } else if between && missing == 0 {
+            // The extra voter was added to replace one that has since returned, or for a cluster that has
+            // since shrunk.
+            voters.iter().rfind(|voter| **voter != me).map(|surplus| (*surplus, false))
+        } else {
+            ready.first().filter(|_| ready.len() >= missing).map(|voter| (*voter, true))
+        };
+        for member in invited {
+            self.send(member, ElectionMessage::Invite, out);
+        }
+        if let Some((voter, added)) = change {
+            self.change_electorate(voter, added, out);
+        }
+    }
+
+    /// Reverts the last addition if it made the number of voters even and the lead can no longer act. Such an
+    /// addition raises the majority; if the new voter dies just then, the others still form a majority
+    /// without it.
+    pub(super) fn revert_failed_addition(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        if leadership.quorum.electorate().size().is_multiple_of(2)
+            && !leadership.may_act(now)
+            && let Some((newcomer, at)) = leadership.quorum.revert_addition()
+        {
+            self.store_change(at, newcomer, false, out);
+        }
+    }
+
+    pub(super) fn change_electorate(&mut self, voter: Voter, add: bool, out: &mut Vec<ElectorOutput>) {
+        let RaftRole::Leader(leadership) = &mut self.role else { return };
+        let step = |electorate: &Electorate| {
+            if add { electorate.with(voter, VoterRole::Member) } else { electorate.without(voter) }
+        };
+        // Refused while the previous change is uncommitted; it is retried soon.
+        let Ok(at) = leadership.quorum.change(step) else { return };
+        self.store_change(at, voter, add, out);
+    }
+
+    fn store_change(&mut self, at: Position, voter: Voter, add: bool, out: &mut Vec<ElectorOutput>) {
+        let RaftRole::Leader(leadership) = &self.role else { return };
+        let electorate = leadership.quorum.electorate().clone();
+        self.electorate = Some(electorate.clone());
+        out.push(ElectorOutput::Note(ElectorNote::ElectorateChanged {
+            electorate: electorate.clone(),
+            added: add.then_some(voter),
+            removed: (!add).then_some(voter),
+        }));
+        self.store(at, Entry::Electorate(electorate), out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::ids::Incarnation;
+
+    use super::*;
+
+    fn voter(member: u128, life: u128) -> Voter {
+        Voter { member: MemberId(member), incarnation: Incarnation(life) }
+    }
+
+    #[test]
+    fn replacement_of_a_silent_voter_adds_the_other_one_first() {
+        let silent = LostVoter { voter: voter(3, 1), journal_lost: false };
+        let next = voter(4, 1);
+        assert_eq!(next_replacement_step(3, &[silent], &[next]), Some((next, true)));
+        assert_eq!(next_replacement_step(4, &[silent], &[]), Some((silent.voter, false)));
+        assert_eq!(next_replacement_step(3, &[silent], &[]), None, "nobody is there to replace it");
+        assert_eq!(
+            next_replacement_step(5, &[silent], &[next]),
+            Some((silent.voter, false)),
+            "there is no place left"
+        );
+    }
+
+    #[test]
+    fn replacement_of_a_voter_whose_journal_is_gone_removes_it_first() {
+        let silent = LostVoter { voter: voter(2, 1), journal_lost: false };
+        let lost = LostVoter { voter: voter(3, 1), journal_lost: true };
+        assert_eq!(
+            next_replacement_step(3, &[lost], &[voter(3, 2)]),
+            Some((lost.voter, false)),
+            "its own next life"
+        );
+        assert_eq!(next_replacement_step(5, &[silent, lost], &[voter(6, 1)]), Some((lost.voter, false)));
+        assert_eq!(next_replacement_step(4, &[silent, lost], &[]), Some((lost.voter, false)));
+    }
+}

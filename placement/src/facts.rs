@@ -1,0 +1,368 @@
+//! Conversions between the cores and gossip: builds facts from the ledger, elector and home, and reads other
+//! members' facts for them. Both the shells and the simulator publish these facts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codeco_membership::{OwnState, Views};
+use codeco_protocol::demands::ClusterTraits;
+use codeco_protocol::gossip::{
+    AppFact, BrakeFact, ClusterFact, ElectorateFact, Fact, FactKey, ReplicaFact, ReplicaState, VoterFact,
+};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
+use codeco_protocol::messages::{HeldPhase, NodeFacts, RunPhase};
+use codeco_protocol::resources::Resources;
+use codeco_protocol::token::{Epoch, Term, Token};
+use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::workload::WorkloadSpec;
+
+use super::brake::Missing;
+use super::election::elector::Elector;
+use super::election::electorate::{Electorate, Voter, VoterRole};
+use super::home::{App, Home};
+use super::lead::{Lead, Member};
+use super::ledger::{Entry, Ledger};
+
+fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+fn has_lease(member: &Member) -> bool {
+    !member.lost && member.reported.is_some()
+}
+
+/// The part of a cluster's fact that must be published as soon as it changes. It is cheap enough to compute
+/// after each message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeadDigest {
+    term: Term,
+    ready: bool,
+    leased: usize,
+    lost: usize,
+    mandates: usize,
+    electorate: Option<u64>,
+    braked: bool,
+}
+
+impl LeadDigest {
+    /// Computes the digest of a lead and its elector.
+    #[must_use]
+    pub fn of(lead: &Lead, elector: &Elector) -> Self {
+        Self {
+            term: lead.term(),
+            ready: lead.is_ready(),
+            leased: lead.members().filter(|(_, member)| has_lease(member)).count(),
+            lost: lead.members().filter(|(_, member)| member.lost).count(),
+            mandates: lead.mandates().count(),
+            electorate: elector.electorate().map(Electorate::version),
+            braked: lead.brake().is_some(),
+        }
+    }
+}
+
+/// Builds the fact that a lead publishes about its cluster.
+#[must_use]
+pub fn cluster_fact(
+    cluster: &ClusterName,
+    name: &NodeName,
+    labels: &[(String, String)],
+    lead: &Lead,
+) -> ClusterFact {
+    let leased = || lead.members().filter(|(_, member)| has_lease(member));
+    let sum = |read: fn(&NodeFacts) -> &Resources| {
+        leased()
+            .filter_map(|(_, member)| member.facts.as_ref())
+            .fold(Resources::default(), |sum, facts| sum.plus(read(facts)))
+    };
+    let traits: ClusterTraits = lead.traits();
+    ClusterFact {
+        cluster: cluster.clone(),
+        lead: name.clone(),
+        term: lead.term(),
+        ready: lead.is_ready(),
+        nodes_ready: count(leased().count()),
+        nodes: count(lead.members().count()),
+        nodes_lost: lead.members().filter(|(_, m)| m.lost).map(|(_, m)| m.name.clone()).collect(),
+        capacity: sum(|facts| &facts.capacity),
+        free: sum(|facts| &facts.free),
+        mandates: count(lead.mandates().count()),
+        labels: labels.to_vec(),
+        traits,
+    }
+}
+
+/// Builds the fact that a lead publishes about its electorate.
+#[must_use]
+pub fn electorate_fact(lead: &Lead, elector: &Elector, now: BootTime) -> Option<ElectorateFact> {
+    let electorate = elector.electorate()?;
+    let voters = electorate.voters().map(|(voter, role)| VoterFact {
+        member: voter.member,
+        life: voter.incarnation,
+        witness: role == VoterRole::Witness,
+        answers: elector.granted_until(voter) > now,
+    });
+    Some(ElectorateFact { term: lead.term(), version: electorate.version(), voters: voters.collect() })
+}
+
+/// Builds the fact about a lead's brake, which has been engaged `since` the given time.
+#[must_use]
+pub fn brake_fact(lead: &Lead, missing: Missing, held: usize, since: WallTime) -> BrakeFact {
+    BrakeFact {
+        term: lead.term(),
+        missing: count(missing.silent),
+        of: count(missing.total),
+        held: count(held),
+        since,
+    }
+}
+
+/// Details of a copy that come from the runtime and are not in the ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RunDetails {
+    /// A description of the problem, if there is one.
+    pub message: Option<String>,
+    /// Process id of its first container, where there is one.
+    pub pid: Option<u32>,
+    /// Number of container restarts.
+    pub restarts: u32,
+    /// The time of its last state change.
+    pub since: WallTime,
+}
+
+/// The last published state of a ledger's copies. A ledger changes with each message and holds hundreds of
+/// copies, so facts are built only for the copies that differ.
+#[derive(Debug, Default)]
+pub struct PublishedCopies(BTreeMap<ReplicaId, CopyDigest>);
+
+/// A copy's token, held phase, run phase, generation and runtime details.
+type CopyDigest = (Token, HeldPhase, RunPhase, u64, RunDetails);
+
+/// Updated facts about copies, by key. `None` means that the member no longer has the copy.
+pub type CopyUpdates = Vec<(FactKey, Option<ReplicaFact>)>;
+
+impl PublishedCopies {
+    /// Returns facts for the copies that have changed since the last call, and marks them as published.
+    #[must_use]
+    pub fn updates(
+        &mut self,
+        ledger: &Ledger,
+        run_of: impl Fn(&ReplicaId, Token) -> Option<RunDetails>,
+    ) -> CopyUpdates {
+        let (mut facts, mut held_here) = (Vec::new(), 0);
+        for (replica, entry) in ledger.entries() {
+            let Some((token, held, spec)) = published_part(entry) else { continue };
+            held_here += 1;
+            let details = run_of(replica, token).unwrap_or_default();
+            let digest = (token, held, entry.run, spec.generation, details);
+            if self.0.get(replica) != Some(&digest) {
+                facts.push((FactKey::Replica(replica.clone()), Some(copy_fact(replica, spec, &digest))));
+                self.0.insert(replica.clone(), digest);
+            }
+        }
+        if self.0.len() == held_here {
+            return facts;
+        }
+        let held: BTreeSet<&ReplicaId> = ledger
+            .entries()
+            .filter(|(_, entry)| published_part(entry).is_some())
+            .map(|(replica, _)| replica)
+            .collect();
+        let mut gone: CopyUpdates = Vec::new();
+        self.0.retain(|replica, _| {
+            let stays = held.contains(replica);
+            if !stays {
+                gone.push((FactKey::Replica(replica.clone()), None));
+            }
+            stays
+        });
+        gone.sort_by_cached_key(|(key, _)| key.text());
+        gone.extend(facts);
+        gone
+    }
+
+    /// Publishes the updates. A fact that is refused because the state is full is included in the next
+    /// updates again.
+    pub fn publish(&mut self, state: &mut OwnState, updates: CopyUpdates) {
+        for (key, fact) in updates {
+            let Some(fact) = fact else {
+                state.remove(&key);
+                continue;
+            };
+            let replica = fact.replica.clone();
+            if !state.set(&key, Fact::Replica(Box::new(fact))) && state.fact(&key).is_none() {
+                self.0.remove(&replica);
+            }
+        }
+    }
+}
+
+/// Returns the published part of an entry; `None` for a mere reservation.
+fn published_part(entry: &Entry) -> Option<(Token, HeldPhase, &WorkloadSpec)> {
+    let (token, held) = entry.slot.held.filter(|(_, held)| *held != HeldPhase::Reserved)?;
+    Some((token, held, entry.spec.as_ref()?))
+}
+
+fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, digest: &CopyDigest) -> ReplicaFact {
+    let (token, held, run, generation, details) = digest;
+    ReplicaFact {
+        replica: replica.clone(),
+        namespace: spec.namespace.clone(),
+        app: spec.app.clone(),
+        generation: *generation,
+        token: *token,
+        state: ReplicaState {
+            held: *held,
+            run: *run,
+            message: details.message.clone(),
+            pid: details.pid,
+            restarts: details.restarts,
+        },
+        since: details.since,
+    }
+}
+
+/// A digest of an application: its epoch, its generation or revision, and `true` if it is being deleted or is
+/// only a backup.
+pub type AppDigest = (Epoch, u64, bool);
+
+/// Returns digests of the applications that a home owns or keeps backups of.
+#[must_use]
+pub fn app_digests(home: &Home) -> BTreeMap<AppUid, AppDigest> {
+    let replaced = |uid: &AppUid, app: &App| app.retired && home.backups().any(|(known, _)| known == *uid);
+    let own = home.apps().filter(|(uid, app)| !replaced(uid, app));
+    let own = own.map(|(uid, app)| (uid, (app.epoch, app.generation, app.deleting)));
+    let copies = home.backups().map(|(uid, copy)| (uid, (copy.epoch, copy.revision, true)));
+    copies.chain(own).collect()
+}
+
+/// Builds the facts of the applications for which `changed` returns `true`.
+#[must_use]
+pub fn app_facts(home: &Home, changed: impl Fn(&AppUid) -> bool) -> Vec<AppFact> {
+    let replaced = |uid: &AppUid, app: &App| app.retired && home.backups().any(|(known, _)| known == *uid);
+    let own = home.apps().filter(|(uid, app)| changed(uid) && !replaced(uid, app));
+    let mut facts: Vec<AppFact> = own.map(|(uid, app)| app_fact(uid, app)).collect();
+    let copies = home
+        .backups()
+        .filter(|(uid, _)| changed(uid) && home.apps().all(|(own, app)| own != *uid || app.retired));
+    facts.extend(copies.filter_map(|(uid, copy)| Some(app_fact(uid, &copy.app(uid)?))));
+    facts
+}
+
+fn app_fact(uid: AppUid, app: &App) -> AppFact {
+    let context = &app.spec.context;
+    AppFact {
+        uid,
+        namespace: context.namespace.clone(),
+        name: context.name.clone(),
+        epoch: app.epoch,
+        generation: app.generation,
+        deleting: app.deleting,
+    }
+}
+
+/// Returns the highest term in which any member claims, by gossip, to lead `cluster`.
+#[must_use]
+pub fn gossiped_term(views: &Views, cluster: &ClusterName) -> Option<Term> {
+    let terms = views.cluster_publishers().filter_map(|view| {
+        let fact = view.cluster().filter(|fact| fact.cluster == *cluster)?;
+        let of_ours = view.identity.cluster() == Some(cluster);
+        (of_ours && fact.term.owner == view.identity.id).then_some(fact.term)
+    });
+    terms.max()
+}
+
+/// Returns the electorate of `cluster`, as published by its lead with the highest term.
+#[must_use]
+pub fn gossiped_electorate(views: &Views, cluster: &ClusterName) -> Option<(Term, Electorate)> {
+    let facts = views.cluster_publishers().filter_map(|view| {
+        let fact = view.electorate()?;
+        let of_ours = view.identity.cluster() == Some(cluster);
+        (of_ours && fact.term.owner == view.identity.id).then_some(fact)
+    });
+    facts.max_by_key(|fact| fact.term).map(|fact| {
+        let role = |witness| if witness { VoterRole::Witness } else { VoterRole::Member };
+        let voters = fact
+            .voters
+            .iter()
+            .map(|voter| (Voter { member: voter.member, incarnation: voter.life }, role(voter.witness)));
+        (fact.term, Electorate::from_unchecked(fact.version, voters))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::ids::{AppName, Incarnation, MemberId, Namespace, ServiceName};
+    use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, Workload};
+
+    use super::*;
+    use crate::lease::LeaseConfig;
+    use crate::ledger::{LedgerConfig, LedgerInput, RuntimeFact};
+
+    fn workload(index: u32) -> Workload {
+        let spec = WorkloadSpec {
+            namespace: Namespace::new("default").unwrap(),
+            app: AppName::new("a").unwrap(),
+            generation: 1,
+            containers: Vec::new(),
+            restart: RestartPolicy::Always,
+            stop_grace: codeco_protocol::units::Micros::from_secs(1),
+            resources: Resources::default(),
+            partition: PartitionPolicy::Autonomous,
+            pod_spec_json: String::new(),
+            lost_after: None,
+        };
+        let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("db").unwrap(), index };
+        Workload { replica, token: Token::default(), spec }
+    }
+
+    fn ledger() -> Ledger {
+        let config = LedgerConfig {
+            id: MemberId(1),
+            name: NodeName::new("n1").unwrap(),
+            labels: Vec::new(),
+            power: None,
+            traits: Default::default(),
+            lease: LeaseConfig::default(),
+            first_nonce: 1,
+        };
+        Ledger::recover(config, &[], Incarnation(5)).0
+    }
+
+    #[test]
+    fn copy_that_a_full_state_refuses_is_published_once_there_is_room() {
+        let (mut ledger, mut told, mut state) = (ledger(), PublishedCopies::default(), OwnState::new(1));
+        ledger.handle(BootTime(1), LedgerInput::Listed(vec![workload(0)]), &mut Vec::new());
+        let news = told.updates(&ledger, |_, _| None);
+        let (key, fact) = news[0].clone();
+        let filler = Fact::Replica(Box::new(fact.unwrap()));
+        assert!((0..100_000).any(|number| !state.set(&FactKey::App(AppUid(number)), filler.clone())));
+        told.publish(&mut state, news);
+        assert!(state.fact(&key).is_none());
+        state.remove(&FactKey::App(AppUid(0)));
+        let news = told.updates(&ledger, |_, _| None);
+        told.publish(&mut state, news);
+        assert!(state.fact(&key).is_some());
+    }
+
+    #[test]
+    fn copies_are_told_once_anew_when_they_differ_and_taken_back_when_they_are_gone() {
+        let mut ledger = ledger();
+        let (mut told, mut state) = (PublishedCopies::default(), OwnState::new(1));
+        let mut tell = |ledger: &Ledger, restarts: u32| {
+            let news = told.updates(ledger, |_, _| Some(RunDetails { restarts, ..RunDetails::default() }));
+            let count = news.len();
+            told.publish(&mut state, news);
+            let copies =
+                (0..3).filter(|index| state.fact(&FactKey::Replica(workload(*index).replica)).is_some());
+            (count, copies.collect::<Vec<_>>())
+        };
+        let mut out = Vec::new();
+        ledger.handle(BootTime(1), LedgerInput::Listed((0..3).map(workload).collect()), &mut out);
+        assert_eq!(tell(&ledger, 0), (3, vec![0, 1, 2]));
+        assert_eq!(tell(&ledger, 0), (0, vec![0, 1, 2]));
+        assert_eq!(tell(&ledger, 1), (3, vec![0, 1, 2]));
+        let Workload { replica, token, .. } = workload(1);
+        let fact = RuntimeFact::Rejected("gone".into());
+        ledger.handle(BootTime(2), LedgerInput::Runtime { replica, token, fact }, &mut out);
+        assert_eq!(tell(&ledger, 1), (1, vec![0, 2]));
+    }
+}

@@ -1,0 +1,338 @@
+//! Backups of applications on other members, so that the home's disk is not a single point of failure.
+//!
+//! After every change a home sends the application's records to two other members, its keepers. The
+//! application is durable on a keeper once the keeper acknowledges that it is on disk. A keeper makes no
+//! decisions from a backup: the backup shows that the application exists, and its desired state, while the
+//! home is unreachable.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bincode::{Decode, Encode};
+use codeco_protocol::ids::{AppUid, MemberId, NodeName, ServiceName};
+use codeco_protocol::messages::{ControlMessage, RunPhase};
+use codeco_protocol::token::{Epoch, Token};
+use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::wire::{self, Opaque, WireMessage};
+
+use super::validation::NUMBER_MAX;
+use super::{App, Home, HomeOutput, HomeRecord};
+
+/// Number of keepers per application.
+pub const KEEPERS: usize = 2;
+/// Maximum number of backups stored for other homes.
+const BACKUPS_MAX: usize = 10_000;
+/// Maximum number of pending backup deletions.
+const PENDING_DELETIONS_MAX: usize = 10_000;
+/// Interval between repeated `Drop` messages to a keeper.
+const DROP_RESEND: Micros = Micros::from_secs(5);
+/// Maximum total size of the backups stored for other homes, in bytes.
+const BACKUP_BYTES_MAX: usize = 64 << 20;
+
+/// The records that describe an application, as sent to its keepers.
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
+pub struct AppRecords(pub Vec<HomeRecord>);
+
+impl WireMessage for AppRecords {
+    const KIND: u16 = 35;
+    const MAX_LEN: usize = 512 << 10;
+    codeco_protocol::codec!();
+}
+
+/// The last reported state of a copy: service, index, generation, node, token and phase.
+pub type ReportedCopy = (ServiceName, u32, u64, NodeName, Token, RunPhase);
+
+/// The progress of backing up an application to its keepers.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct BackupProgress {
+    /// Increases with every record of the application, and across restarts of the home.
+    pub(super) revision: u64,
+    /// First revision that contains the current specification.
+    pub(super) spec_revision: u64,
+    /// Revision and generation that each member has on disk.
+    pub(super) acked: BTreeMap<MemberId, (u64, u64)>,
+    pub(super) next_send: BootTime,
+}
+
+/// A backup of another home's application.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AppBackup {
+    /// The application's epoch, whose owner is the home.
+    pub epoch: Epoch,
+    /// The backup's revision.
+    pub revision: u64,
+    /// The encoded records, as received.
+    pub records: Opaque,
+    /// The adoption policy from the backup's specification.
+    pub adoption: super::AdoptionPolicy,
+}
+
+impl AppBackup {
+    /// Decodes the application from the backup.
+    #[must_use]
+    pub fn app(&self, uid: AppUid) -> Option<App> {
+        let AppRecords(records) = wire::decode(&self.records).ok()?;
+        Home::app_of(uid, &records, &[])
+    }
+}
+
+impl Home {
+    /// Returns the backups stored for other homes.
+    pub fn backups(&self) -> impl Iterator<Item = (AppUid, &AppBackup)> {
+        self.backups.iter().map(|(uid, copy)| (*uid, copy))
+    }
+
+    /// Returns `true` if any member is available as a keeper.
+    #[must_use]
+    pub fn has_keepers(&self) -> bool {
+        !self.keepers.is_empty()
+    }
+
+    /// Sends backups to the keepers, and resends them until they are acknowledged.
+    pub(super) fn send_backups(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+        self.drop_superseded_backups(now, out);
+        self.resend_drops(now, out);
+        let (resend, keepers) = (self.config.resend, &self.keepers);
+        let mut due: Vec<(AppUid, Vec<MemberId>)> = Vec::new();
+        for (uid, app) in self.apps.iter_mut().filter(|(_, app)| !app.retired && !app.is_awaiting_keepers()) {
+            let kept = &mut app.backup;
+            if kept.next_send > now {
+                continue;
+            }
+            // Prefer members that already have an older backup, to keep the number of keepers low.
+            let has_one =
+                |member: &&MemberId| kept.acked.contains_key(member) || app.given_to.contains(member);
+            let known = keepers.iter().filter(has_one);
+            let fresh = keepers.iter().filter(|member| !has_one(member));
+            // The former home always gets a backup: receiving it makes that home retire.
+            let former = app.former.iter().filter(|member| !kept.acked.contains_key(member));
+            let former = former.filter(|member| !app.taken_over || keepers.contains(member));
+            // Every keeper that could adopt the application must learn of its deletion.
+            let ended = keepers.iter().filter(|member| app.deleting && app.kept_by.contains_key(member));
+            let chosen = known.chain(fresh).take(KEEPERS).chain(former).chain(ended);
+            let chosen = chosen.collect::<BTreeSet<_>>().into_iter();
+            let lacking: Vec<MemberId> = chosen
+                .filter(|member| kept.acked.get(member).is_none_or(|(revision, _)| *revision < kept.revision))
+                .copied()
+                .collect();
+            if !lacking.is_empty() {
+                kept.next_send = now + resend;
+                due.push((*uid, lacking));
+            }
+        }
+        for (uid, members) in due {
+            // A restored journal may predate the first keeper, whose backup must be checked before it is
+            // overwritten.
+            let asks_first = self.apps.get(&uid).is_some_and(|app| app.inherited && app.given_to.is_empty());
+            self.note_keepers(uid, &members, out);
+            let Some(app) = self.apps.get_mut(&uid) else { continue };
+            if asks_first {
+                app.begin_inquiry();
+            }
+            if app.is_awaiting_keepers() {
+                continue;
+            }
+            let (epoch, revision) = (app.epoch, app.backup.revision);
+            // An application too large to send gets no backup; it is reported as durable only on its home.
+            let Ok(records) = wire::encode(&AppRecords(self.records_of(uid))).map(Opaque) else { continue };
+            for to in members {
+                let records = records.clone();
+                let message = ControlMessage::Keep { app: uid, epoch, revision, records };
+                out.push(HomeOutput::Send { to, message });
+            }
+        }
+    }
+
+    /// Handles a message about a backup, from any member.
+    pub(super) fn handle_backup_message(
+        &mut self,
+        now: BootTime,
+        from: MemberId,
+        message: ControlMessage,
+        out: &mut Vec<HomeOutput>,
+    ) {
+        use ControlMessage as M;
+        match message {
+            M::Keep { app, epoch, revision, records } if epoch.owner == from => {
+                self.retire_if_superseded(app, epoch, &records, out);
+                if self.apps.get(&app).is_some_and(|own| !own.retired) {
+                    // This home has the higher epoch. The backup it sends will make the other home retire.
+                    self.note_former_home(app, from, out);
+                    return;
+                }
+                if self.was_dropped(app, epoch) {
+                    return;
+                }
+                let known = self.backups.get(&app).map(|copy| (copy.epoch, copy.revision));
+                if known.is_none_or(|known| known < (epoch, revision)) && self.can_store_backup(app, &records)
+                {
+                    self.record(HomeRecord::BackupStored { app, epoch, revision, records }, out);
+                }
+                // A retired home does not acknowledge until it has recalled its own mandates.
+                let done = !self.apps.contains_key(&app);
+                if let Some(copy) = self.backups.get(&app).filter(|copy| copy.epoch == epoch && done) {
+                    let message = M::Kept { app, epoch, revision: copy.revision };
+                    out.push(HomeOutput::Send { to: from, message });
+                }
+            }
+            M::Kept { app, epoch, revision } => {
+                if revision == u64::MAX {
+                    self.pending_backup_deletions.remove(&(app, from));
+                }
+                if self.apps.get(&app).is_some_and(|own| own.epoch == epoch && own.former == Some(from)) {
+                    self.record(HomeRecord::FormerHome { app, former: None }, out);
+                }
+                let Some(app) = self.apps.get_mut(&app).filter(|app| app.epoch == epoch) else { return };
+                if revision > NUMBER_MAX && revision != u64::MAX {
+                    return;
+                }
+                if app.retired || revision == u64::MAX {
+                    if app.retired && revision == u64::MAX {
+                        app.backup.acked.insert(from, (revision, app.generation));
+                    }
+                    return;
+                }
+                let (generation, kept) = (app.generation, &mut app.backup);
+                if revision > kept.revision {
+                    // The keeper has a revision from an earlier life of this home; the next backup must
+                    // exceed it.
+                    kept.revision = revision + 1;
+                    kept.spec_revision = kept.revision;
+                    kept.next_send = now;
+                } else if revision == kept.revision {
+                    kept.acked.insert(from, (revision, generation));
+                } else {
+                    // The records that followed the specification are still in flight.
+                    let has = if revision >= kept.spec_revision { generation } else { 0 };
+                    let known = kept.acked.entry(from).or_default();
+                    *known = (known.0.max(revision), known.1.max(has));
+                }
+            }
+            M::AskCopy { app } => self.answer_inquiry(from, app, out),
+            M::CopyIs { app, answer } => self.handle_keeper_answer(from, app, answer, out),
+            M::Drop { app, epoch } if epoch.owner == from => {
+                // The backup may predate an epoch increase by its home, or a take-over by a hub.
+                let succeeds = |known: Epoch| known.owner == from || self.peers.others.hubs.contains(&from);
+                if self.backups.get(&app).is_some_and(|copy| copy.epoch <= epoch && succeeds(copy.epoch)) {
+                    self.record(HomeRecord::BackupDropped { app }, out);
+                }
+                self.note_dropped(app, epoch);
+                // The revision `u64::MAX` means that there is no backup.
+                let message = M::Kept { app, epoch, revision: u64::MAX };
+                out.push(HomeOutput::Send { to: from, message });
+            }
+            _ => {}
+        }
+    }
+
+    /// For retired applications, asks this home's keepers to drop their backups.
+    fn drop_superseded_backups(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+        let mut due = Vec::new();
+        for (uid, app) in self.apps.iter().filter(|(_, app)| app.retired && app.backup.next_send <= now) {
+            due.push((*uid, app.epoch, self.unacknowledged_members(app).collect::<Vec<_>>()));
+        }
+        for (app, epoch, members) in due {
+            if let Some(app) = self.apps.get_mut(&app) {
+                app.backup.next_send = now + self.config.resend;
+            }
+            for to in members {
+                out.push(HomeOutput::Send { to, message: ControlMessage::Drop { app, epoch } });
+            }
+        }
+    }
+
+    /// Journals the keepers of an application before they are sent a backup.
+    fn note_keepers(&mut self, uid: AppUid, members: &[MemberId], out: &mut Vec<HomeOutput>) {
+        for member in members {
+            let Some(app) = self.apps.get(&uid) else { return };
+            let (epoch, is_new) = (app.epoch, !app.given_to.contains(member));
+            if app.spec.context.demands.adopt_after.is_some() && app.kept_by.get(member) != Some(&epoch) {
+                self.record(HomeRecord::KeptBy { app: uid, member: *member, epoch }, out);
+            }
+            if is_new {
+                self.record(HomeRecord::GivenTo { app: uid, member: *member }, out);
+            }
+        }
+    }
+
+    /// Records that `from` claims an application of this home under a lower epoch, so that it is sent a
+    /// backup and retires.
+    fn note_former_home(&mut self, app: AppUid, from: MemberId, out: &mut Vec<HomeOutput>) {
+        let Some(own) = self.apps.get(&app) else { return };
+        if own.former != Some(from) {
+            self.record(HomeRecord::FormerHome { app, former: Some(from) }, out);
+        }
+    }
+
+    /// Returns `true` if a backup is valid and there is room to store it.
+    fn can_store_backup(&self, app: AppUid, records: &[u8]) -> bool {
+        let old = self.backups.get(&app).map_or(0, |copy| copy.records.len());
+        let bytes: usize = self.backups.values().map(|copy| copy.records.len()).sum();
+        let room =
+            (old > 0 || self.backups.len() < BACKUPS_MAX) && bytes - old + records.len() <= BACKUP_BYTES_MAX;
+        room && wire::decode::<AppRecords>(records)
+            .is_ok_and(|AppRecords(records)| Home::app_of(app, &records, &[]).is_some())
+    }
+
+    /// Asks the keepers of a removed application to drop their backups.
+    pub(super) fn drop_backups(&mut self, now: BootTime, app: AppUid, out: &mut Vec<HomeOutput>) {
+        let Some(gone) = self.apps.get(&app) else { return };
+        let epoch = gone.epoch;
+        for to in gone.backup.acked.keys().chain(&gone.given_to).collect::<BTreeSet<_>>() {
+            out.push(HomeOutput::Send { to: *to, message: ControlMessage::Drop { app, epoch } });
+            if self.pending_backup_deletions.len() < PENDING_DELETIONS_MAX {
+                self.pending_backup_deletions.insert((app, *to), (epoch, now + DROP_RESEND));
+            }
+        }
+    }
+
+    /// Resends `Drop` to the reachable keepers that have not confirmed it.
+    fn resend_drops(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+        // Pending deletions are lost on restart, and a keeper's disk may be rolled back. Find leftover
+        // backups from the keepers' own reports.
+        for (app, holders) in self.peers.others.holders.iter().filter(|(app, _)| !self.apps.contains_key(app))
+        {
+            let Some(gone) = self.tombstones.of(*app).filter(|gone| gone.owner == self.config.id) else {
+                continue;
+            };
+            for (to, _) in holders.iter().filter(|(_, epoch)| *epoch == gone) {
+                if self.pending_backup_deletions.len() < PENDING_DELETIONS_MAX {
+                    self.pending_backup_deletions.entry((*app, *to)).or_insert((gone, now + DROP_RESEND));
+                }
+            }
+        }
+        let forgotten = &self.peers.others.forgotten;
+        self.pending_backup_deletions.retain(|(_, member), _| !forgotten.contains(member));
+        for ((app, to), (epoch, next)) in &mut self.pending_backup_deletions {
+            if *next <= now && self.keepers.contains(to) {
+                *next = now + DROP_RESEND;
+                let message = ControlMessage::Drop { app: *app, epoch: *epoch };
+                out.push(HomeOutput::Send { to: *to, message });
+            }
+        }
+    }
+}
+
+impl App {
+    /// Returns the other members that have the current specification on disk.
+    pub fn keepers(&self) -> impl Iterator<Item = MemberId> {
+        let newest = self.generation;
+        self.backup.acked.iter().filter(move |(_, (_, generation))| *generation >= newest).map(|(id, _)| *id)
+    }
+
+    /// Records that `members` have the current specification on disk, as reported by the application's home.
+    pub fn set_keepers(&mut self, members: &[MemberId]) {
+        let newest = self.generation;
+        self.backup.acked = members.iter().map(|id| (*id, (self.backup.revision, newest))).collect();
+    }
+
+    /// Returns the last reported state of each copy.
+    #[must_use]
+    pub fn reported_copies(&self) -> Vec<ReportedCopy> {
+        let held = self.replicas.iter().filter_map(|(key, replica)| Some((key, replica.mandate.as_ref()?)));
+        held.filter_map(|((service, index), held)| {
+            let (generation, node, token) = held.accepted.clone()?;
+            Some((service.clone(), *index, generation, node, token, held.run?))
+        })
+        .collect()
+    }
+}

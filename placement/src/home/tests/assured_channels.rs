@@ -1,0 +1,39 @@
+//! Tests of services connected by ASSURED channels.
+
+use codeco_protocol::units::BitsPerSecond;
+use codeco_protocol::workload::ChannelSpec;
+
+use super::*;
+
+/// Returns two replicas of a cache, which sorts first by name, with an ASSURED channel to a source.
+fn connected() -> AppSpec {
+    let mut spec = app(1, 100);
+    let [cache, source] = ["cache", "source"].map(|name| ServiceName::new(name).unwrap());
+    let of = |name: &ServiceName, replicas| ServiceSpec {
+        name: name.clone(),
+        replicas,
+        ..spec.services[0].clone()
+    };
+    spec.services = vec![of(&cache, 2), of(&source, 1)];
+    spec.context.profile = Profile::Latency;
+    spec.context.channels = vec![ChannelSpec {
+        name: "misses".into(),
+        from: cache,
+        to_app: None,
+        to: source,
+        port: None,
+        assured: true,
+        bandwidth: Some(BitsPerSecond(1_000_000)),
+        delay_max: Some(Micros::from_millis(20)),
+    }];
+    spec
+}
+
+#[test]
+fn home_placing_services_that_assured_channels_connect_keeps_them_in_one_cluster() {
+    let mut play = Fixture::new();
+    let asked = play.apply(connected());
+    let offered = offers(&play.bids(&asked, EAST));
+    // The two copies would score better apart, but then no cluster would suit the source.
+    assert_eq!(offered.iter().map(|(lead, ..)| *lead).collect::<Vec<_>>(), [EAST; 3]);
+}

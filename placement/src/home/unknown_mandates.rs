@@ -1,0 +1,72 @@
+//! Mandates that a lead holds but their home does not know, because the disk of one of them was rolled back.
+
+use codeco_protocol::ids::{ClusterName, ReplicaId};
+use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::token::{Epoch, MandateId, Term};
+
+use super::validation::NUMBER_MAX;
+use super::{App, Home, HomeNote, HomeOutput, HomeRecord};
+use crate::rules::Rule;
+
+/// A mandate as reported by the lead that holds it.
+pub(super) struct ReportedMandate<'a> {
+    pub(super) cluster: &'a ClusterName,
+    pub(super) term: Term,
+    pub(super) epoch: Epoch,
+    pub(super) mandate: MandateId,
+    pub(super) replica: &'a ReplicaId,
+}
+
+/// Returns `true` if leads' reports may be acted on. Keepers must answer first, and a retired application's
+/// mandates may belong to its new home.
+fn accepts_lead_reports(app: &App) -> bool {
+    !app.retired && app.inquiry.as_ref().is_none_or(|inquiry| inquiry.awaited.is_empty())
+}
+
+impl Home {
+    /// Records a mandate that is later than any in the journal: this home gave it after the restored backup
+    /// was made.
+    pub(super) fn learn_mandate(&mut self, holding: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
+        let &ReportedMandate { cluster, term, epoch, mandate, replica } = holding;
+        let may_lag = |app: &&App| app.inherited && app.epoch == epoch && accepts_lead_reports(app);
+        let Some(app) = self.apps.get(&replica.app).filter(may_lag) else { return };
+        let Some(entry) = app.replica(&replica.service, replica.index) else { return };
+        if !(entry.next_mandate..=NUMBER_MAX).contains(&mandate.0) || !Rule::HomeHearsLeads.is_enabled() {
+            return;
+        }
+        // The user may have scaled up since the backup, so do not learn (and then recall) replicas that it
+        // lacks.
+        if !app.deleting && !app.wants(&replica.service, replica.index) {
+            return;
+        }
+        let note = HomeNote::CaughtUp(replica.app, app.spec.context.name.clone());
+        if let Some(earlier) = entry.mandate.as_ref().map(|held| held.id) {
+            self.record(HomeRecord::Lost { replica: replica.clone(), mandate: earlier, recalled: true }, out);
+        }
+        self.record(
+            HomeRecord::Mandated { replica: replica.clone(), mandate, cluster: cluster.clone() },
+            out,
+        );
+        self.record(HomeRecord::Offered { replica: replica.clone(), mandate, term }, out);
+        out.push(HomeOutput::Note(note));
+    }
+
+    /// Recalls a mandate that the journal shows to be void. A mandate unknown to the journal is left alone.
+    pub(super) fn recall_if_void(&self, holding: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
+        let &ReportedMandate { cluster, term, epoch, mandate, replica } = holding;
+        let is_void = match self.apps.get(&replica.app) {
+            None => {
+                self.tombstones.of(replica.app).is_some_and(|gone| gone.owner == epoch.owner && gone >= epoch)
+            }
+            Some(app) => app.replica(&replica.service, replica.index).is_some_and(|entry| {
+                let mut known = entry.mandate.iter().chain(&entry.lost);
+                let is_out = known.any(|held| held.id == mandate && held.cluster == *cluster);
+                accepts_lead_reports(app) && !is_out && mandate.0 < entry.next_mandate
+            }),
+        };
+        if is_void && epoch.owner == self.config.id {
+            let message = ControlMessage::Recall { epoch, mandate, replica: replica.clone() };
+            out.push(HomeOutput::Send { to: term.owner, message });
+        }
+    }
+}

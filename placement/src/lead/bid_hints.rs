@@ -1,0 +1,69 @@
+//! Node hints from a bid that placed communicating replicas together. The replicas are then offered one by
+//! one, and without hints the first would be placed with no regard for its partners.
+//!
+//! Hints are not journalled: without one, each replica goes to the node that is best for it alone. A hint
+//! applies only to offers from the home that requested the bid.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
+use codeco_protocol::units::{BootTime, Micros};
+
+/// Lifetime of a hint: the time a home may take to choose among bids and send its offers.
+const HINT_TTL: Micros = Micros::from_secs(10);
+/// Maximum number of hints.
+const HINTS_MAX: usize = 1_024;
+/// Tolerated rise in a hinted node's score since the bid, in average replicas. Other replicas may have been
+/// placed there since.
+const SCORE_TOLERANCE: f64 = 0.25;
+
+/// The nodes that recent bids chose, by replica.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct BidHints(BTreeMap<ReplicaId, BidHint>);
+
+/// The node that a bid chose for a replica.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct BidHint {
+    home: MemberId,
+    node: NodeId,
+    /// Its score.
+    total: f64,
+    until: BootTime,
+}
+
+impl BidHints {
+    /// Removes expired hints, to make room for new ones.
+    pub(super) fn remove_expired(&mut self, now: BootTime) {
+        self.0.retain(|_, found| now < found.until);
+    }
+
+    /// Replaces a replica's hint after a new bid. `found` is the node and score chosen jointly with other
+    /// replicas, if any.
+    pub(super) fn set(
+        &mut self,
+        now: BootTime,
+        home: MemberId,
+        replica: &ReplicaId,
+        found: Option<(NodeId, f64)>,
+    ) {
+        self.0.remove(replica);
+        if let Some((node, total)) = found.filter(|_| self.0.len() < HINTS_MAX) {
+            self.0.insert(replica.clone(), BidHint { home, node, total, until: now + HINT_TTL });
+        }
+    }
+
+    /// Returns the hinted node, unless the hint has expired, and the highest score at which that node is
+    /// still acceptable.
+    pub(super) fn node(&self, now: BootTime, home: MemberId, replica: &ReplicaId) -> Option<(NodeId, f64)> {
+        let found = self.0.get(replica).filter(|found| found.home == home && now < found.until)?;
+        Some((found.node, found.total + SCORE_TOLERANCE))
+    }
+
+    /// Consumes the hint of a replica that is placed on `node`. If that is not the hinted node, the hints of
+    /// the application's other replicas are dropped too, since they assumed it.
+    pub(super) fn on_placed(&mut self, replica: &ReplicaId, node: NodeId) {
+        if self.0.remove(replica).is_some_and(|found| found.node != node) {
+            self.0.retain(|other, _| other.app != replica.app);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Protection against cloned nodes.
+//!
+//! A node that does not know a copy does not prove that the copy has ended. The node may be a clone, made
+//! before the copy was placed or without the journal, and its original may still run the copy. So if no node
+//! has observed the end of a `fence` copy, the replica is placed again or handed back only after the
+//! original's lease has expired.
+
+use codeco_protocol::ids::{NodeId, ReplicaId};
+use codeco_protocol::messages::ClosedReason;
+use codeco_protocol::token::Token;
+use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::PartitionPolicy;
+
+use super::Lead;
+use crate::attempt::Stage;
+use crate::rules::Rule;
+
+impl Lead {
+    /// Makes a new lead wait out earlier leases for every `fence` replica, unless a node reports its copy.
+    pub(super) fn wait_out_unreported(&mut self) {
+        self.mandates.for_each_awake(|_, m| {
+            if m.stage == Stage::Idle
+                && m.spec.partition == PartitionPolicy::Fence
+                && Rule::UnseenEndIsWaitedOut.is_enabled()
+            {
+                m.holds.clone_wait_until = self.inherited_leases_end;
+            }
+        });
+    }
+
+    /// Handles a node's answer that `token` is closed. Starts the wait unless the node observed the copy's
+    /// end.
+    pub(super) fn wait_out_unobserved_end(
+        &mut self,
+        node: NodeId,
+        replica: &ReplicaId,
+        token: Token,
+        reason: &ClosedReason,
+    ) {
+        let open = self.mandates.get(replica).and_then(|m| m.stage.placement());
+        let is_seen = matches!(reason, ClosedReason::Stopped | ClosedReason::Rejected(_));
+        if !is_seen && open.is_some_and(|p| (p.node, p.token) == (node, token)) {
+            self.wait_out_original_node(replica);
+        }
+    }
+
+    /// Starts the wait for a possible original, because the node of the open attempt does not know the copy.
+    pub(super) fn wait_out_original_node(&mut self, replica: &ReplicaId) {
+        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.placed.fenced && m.stage.may_run())
+            && let Some(member) = m.stage.placement().and_then(|p| self.members.get(&p.node))
+            && Rule::UnseenEndIsWaitedOut.is_enabled()
+        {
+            let lease_ends = member.lease.waited_out_at(&self.config.lease).max(self.inherited_leases_end);
+            m.holds.clone_wait_until = m.holds.clone_wait_until.max(lease_ends);
+        }
+    }
+
+    /// Starts the wait when a home first offers a mandate after a cold start. The whole site may be a clone,
+    /// whose original grants its own leases. The original stops doing so only now, when the home's side
+    /// refuses it.
+    pub(super) fn wait_out_original_site(&mut self, now: BootTime, replica: &ReplicaId) {
+        let lease_ends = now + self.effective_lease().wait_out();
+        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.unconfirmed) {
+            m.holds.clone_wait_until = m.holds.clone_wait_until.max(lease_ends);
+        }
+    }
+
+    /// Ends the waits for `node` after an operator has declared that it runs nothing. Copies that no node has
+    /// reported are assumed to have been there.
+    pub(super) fn cancel_clone_waits(&mut self, node: NodeId) {
+        self.mandates.for_each_awake(|_, m| {
+            if m.search.last.is_none_or(|p| p.node == node) {
+                m.holds.clone_wait_until = BootTime(0);
+            }
+        });
+    }
+}

@@ -1,0 +1,70 @@
+//! Confirmation of mandates that a cluster knows only from its disks.
+//!
+//! While a site was off it may have been declared lost, and its disks may have been restored from a snapshot.
+//! So after a cold start, a `fence` replica waits until its home offers it to the new term, unless its copy
+//! still runs or it has `coldStart: alone`. The lead also reminds homes of mandates that they no longer
+//! offer, so that they recall the void ones.
+
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::markers::HoldMarker;
+use super::{Lead, LeadNote, LeadOutput, Mandate};
+use crate::rules::Rule;
+
+/// Pause between two rounds of reminders.
+pub(super) const REMIND_PAUSE: Micros = Micros::from_secs(3);
+/// A mandate not offered for this long gets a reminder. A home repeats its offers three times in this period.
+const REMIND_AFTER: Micros = Micros::from_secs(30);
+/// Maximum number of mandates checked per round, since their home may be away for months.
+const ROUND_MAX: usize = 256;
+
+impl Lead {
+    /// Marks as unconfirmed every mandate that needs its home's confirmation after a cold start.
+    pub(super) fn mark_all_unconfirmed(&mut self, out: &mut Vec<LeadOutput>) {
+        let all: Vec<ReplicaId> = self.mandates.iter().map(|(replica, _)| replica.clone()).collect();
+        all.iter().for_each(|replica| self.mark_unconfirmed(replica, out));
+    }
+
+    pub(super) fn mark_unconfirmed(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        let asks = |m: &Mandate| !m.holds.unconfirmed && m.spec.asks_after_cold_start();
+        if self.mandates.get(replica).is_some_and(asks) && Rule::ColdStartAsks.is_enabled() {
+            self.record(HoldMarker::Unconfirmed.set_record(replica), out);
+        }
+    }
+
+    /// Records that the mandate still belongs to this cluster.
+    pub(super) fn confirm(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        if !self.mandates.get(replica).is_some_and(|m| m.holds.unconfirmed) {
+            return;
+        }
+        self.record(HoldMarker::Unconfirmed.clear_record(replica), out);
+        if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.suspended) {
+            (m.holds.suspended, m.search.next_try) = (false, now);
+            out.push(LeadOutput::Note(LeadNote::HomeBack(replica.clone())));
+        }
+    }
+
+    /// Reminds homes of mandates that they have not offered in this term, or not recently.
+    pub(super) fn remind_homes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        let (due, done) = self.reminders;
+        if now < due {
+            return;
+        }
+        for (replica, m) in self.mandates.iter().skip(done).take(ROUND_MAX) {
+            if !m.recalled
+                && (m.reporting.offered_at < self.leading_since
+                    || now.since(m.reporting.offered_at) > REMIND_AFTER)
+            {
+                self.send(m.home.owner, self.holds_message(replica, m), out);
+            }
+        }
+        let done = done + ROUND_MAX;
+        self.reminders = (now + REMIND_PAUSE, if done < self.mandates.len() { done } else { 0 });
+    }
+
+    pub(super) fn holds_message(&self, replica: &ReplicaId, m: &Mandate) -> ControlMessage {
+        ControlMessage::Holds { term: self.term, epoch: m.home, mandate: m.mandate, replica: replica.clone() }
+    }
+}

@@ -1,0 +1,48 @@
+//! A cache of each node's free resources, computed once when many replicas are placed in the same step.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::ids::NodeId;
+use codeco_protocol::resources::Resources;
+
+use super::constraints::{Occupant, copies_of};
+use super::{Lead, Member};
+
+/// The free resources of each node.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct FreeByNode(BTreeMap<NodeId, Resources>);
+
+impl FreeByNode {
+    /// Returns the free resources of a node after subtracting `more`, copies that the cache does not include.
+    pub(super) fn left_on<'a>(
+        &self,
+        node: NodeId,
+        member: &Member,
+        more: impl Iterator<Item = &'a Occupant<'a>>,
+    ) -> Resources {
+        let (Some(free), Some(facts)) = (self.0.get(&node), &member.facts) else {
+            return Resources::default();
+        };
+        more.fold(free.clone(), |free, other| free.minus(&other.resources.as_replica_of(&facts.capacity)))
+    }
+
+    /// Subtracts the resources of a replica that was just placed on `node`.
+    pub(super) fn subtract(&mut self, node: NodeId, member: &Member, resources: &Resources) {
+        if let (Some(free), Some(facts)) = (self.0.get_mut(&node), &member.facts) {
+            *free = free.minus(&resources.as_replica_of(&facts.capacity));
+        }
+    }
+}
+
+impl Lead {
+    pub(super) fn free_by_node(&self) -> FreeByNode {
+        let mut there: BTreeMap<NodeId, Vec<Occupant<'_>>> = BTreeMap::new();
+        for copy in copies_of(self.mandates.awake()) {
+            there.entry(copy.node).or_default().push(copy);
+        }
+        let on = |node| there.get(node).into_iter().flatten();
+        FreeByNode(
+            self.members.iter().map(|(node, member)| (*node, self.free_of(member, on(node)))).collect(),
+        )
+    }
+}

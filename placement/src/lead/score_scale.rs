@@ -1,0 +1,123 @@
+//! Computes the cluster's score scale: the contribution of an average replica, by which node scores are
+//! normalized.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::ids::{AppUid, NodeId, ReplicaId, ServiceName};
+use codeco_protocol::messages::AppContext;
+use codeco_protocol::resources::Resources;
+use codeco_protocol::units::Micros;
+use codeco_protocol::workload::ChannelSpec;
+
+use super::{Lead, Mandate, Member};
+use crate::delay::Delay;
+use crate::score::DELAY_REFERENCE;
+use crate::score_scale::{ClusterTotals, ScoreScale};
+
+/// Maximum number of nodes sampled for the mean delay.
+const DELAY_SAMPLE_NODES: usize = 32;
+
+/// The total demand of an application's replicas, independent of their nodes.
+#[derive(Debug, Clone, Default)]
+pub(super) struct AppDemand {
+    /// For each service: the number of replicas and their total CPU request in millicores.
+    services: Vec<(f64, f64)>,
+    /// For each channel: the number of communicating replica pairs and the delay limit.
+    channels: Vec<(f64, Option<Micros>)>,
+}
+
+/// A replica, its application, and its resource requests.
+pub(super) type ReplicaDemand<'a> = (&'a ReplicaId, &'a AppContext, &'a Resources);
+
+impl AppDemand {
+    /// Sums the demand of an application's mandates.
+    pub(super) fn of<'a>(mandates: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>) -> Self {
+        Self::of_replicas(replica_demands(mandates))
+    }
+
+    fn of_replicas<'a>(replicas: impl Iterator<Item = ReplicaDemand<'a>>) -> Self {
+        let mut services: BTreeMap<&ServiceName, (f64, f64)> = BTreeMap::new();
+        let mut channels: BTreeMap<&str, &ChannelSpec> = BTreeMap::new();
+        let mut known: Option<&[ChannelSpec]> = None;
+        for (replica, context, resources) in replicas {
+            let (replicas, cores) = services.entry(&replica.service).or_default();
+            (*replicas, *cores) = (*replicas + 1.0, *cores + resources.cpu.as_f64());
+            // All replicas of an application have the same channels, except briefly during an update.
+            if known.replace(&context.channels) != Some(&context.channels) {
+                let inside = context.channels.iter().filter(|channel| channel.to_app.is_none());
+                channels.extend(inside.map(|channel| (channel.name.as_str(), channel)));
+            }
+        }
+        let replicas = |service: &ServiceName| services.get(service).map_or(0.0, |(replicas, _)| *replicas);
+        let pairs = |channel: &ChannelSpec| replicas(&channel.from) * replicas(&channel.to);
+        let channels = channels.values().map(|channel| (pairs(channel), channel.delay_max)).collect();
+        Self { channels, services: services.into_values().collect() }
+    }
+}
+
+fn replica_demands<'a>(
+    mandates: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
+) -> impl Iterator<Item = ReplicaDemand<'a>> {
+    let held = mandates.filter(|(_, m)| !m.recalled && m.holds.finished.is_none());
+    held.map(|(replica, m)| (replica, &m.context, &m.spec.resources))
+}
+
+impl Lead {
+    /// Computes the score scale over this lead's mandates and the additional replicas in `also`.
+    pub(super) fn score_scale<'a>(&'a self, also: impl Iterator<Item = ReplicaDemand<'a>>) -> ScoreScale {
+        let mut sums = ClusterTotals::default();
+        let there = || self.members.iter().filter(|(_, member)| !member.lost && member.reported.is_some());
+        for facts in there().filter_map(|(_, member)| member.facts.as_ref()) {
+            sums.add_node(&facts.capacity, facts.power, facts.traits.cost);
+        }
+        let mut changing: BTreeMap<AppUid, Vec<ReplicaDemand<'_>>> =
+            self.mandates.apps_awake().map(|app| (app, Vec::new())).collect();
+        also.for_each(|one| changing.entry(one.0.app).or_default().push(one));
+        let changing: Vec<(AppUid, AppDemand)> = changing
+            .into_iter()
+            .map(|(app, also)| {
+                (app, AppDemand::of_replicas(replica_demands(self.mandates.of_app(app)).chain(also)))
+            })
+            .collect();
+        let is_changing = |app: &AppUid| changing.binary_search_by_key(app, |(app, _)| *app).is_ok();
+        let others = self.mandates.demands_at_rest().filter(|(app, _)| !is_changing(app));
+        let mut all: Vec<(AppUid, &AppDemand)> =
+            others.chain(changing.iter().map(|(app, demand)| (*app, demand))).collect();
+        // Floating-point sums depend on order, so use the same order whichever mandates are at rest.
+        all.sort_unstable_by_key(|(app, _)| *app);
+        for (replicas, cores) in all.iter().flat_map(|(_, demand)| &demand.services) {
+            sums.add_service(*replicas, *cores);
+        }
+        if all.iter().all(|(_, demand)| demand.channels.is_empty()) {
+            return sums.score_scale();
+        }
+        let nodes: Vec<(NodeId, &Member)> = there().map(|(id, member)| (*id, member)).collect();
+        let mean = mean_delay(&nodes);
+        for (pairs, limit) in all.iter().flat_map(|(_, demand)| &demand.channels) {
+            sums.add_channel(*pairs, *limit, mean);
+        }
+        sums.score_scale()
+    }
+}
+
+/// Returns the mean one-way delay from a node to any node, including itself, in microseconds. An unknown
+/// delay counts as the longest known one, and at least as [`DELAY_REFERENCE`].
+#[allow(clippy::cast_precision_loss)]
+fn mean_delay(nodes: &[(NodeId, &Member)]) -> f64 {
+    let sample: Vec<_> = nodes.iter().step_by(nodes.len().div_ceil(DELAY_SAMPLE_NODES).max(1)).collect();
+    let (mut known, mut unknown, mut longest) = (0.0, 0.0, DELAY_REFERENCE.as_f64());
+    for (at, (one, member)) in sample.iter().enumerate() {
+        for (other, there) in &sample[..at] {
+            match Delay::between_nodes((*one, member.facts.as_ref()), (*other, there.facts.as_ref())) {
+                Some(delay) => {
+                    known += delay.one_way.as_f64();
+                    longest = longest.max(delay.one_way.as_f64());
+                }
+                None => unknown += 1.0,
+            }
+        }
+    }
+    let pairs = (sample.len() * sample.len().saturating_sub(1) / 2).max(1) as f64;
+    let others = nodes.len().saturating_sub(1) as f64 / nodes.len().max(1) as f64;
+    (known + unknown * longest) / pairs * others
+}

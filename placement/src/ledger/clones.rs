@@ -1,0 +1,87 @@
+//! Handling of journals that may belong to another node: a cloned disk, or the data directory of a node that
+//! has rejoined under a new id.
+//!
+//! An agent that does not find its committed copies cannot distinguish a reboot from running on a cloned disk
+//! whose original still runs them. So `fence` copies never restart under their old tokens, and the node
+//! reports them closed only after the lease of the earlier life has expired. The lead then places them again.
+
+use std::collections::BTreeSet;
+
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::workload::{PartitionPolicy, Workload};
+
+use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord};
+use crate::lease::LeaseConfig;
+use crate::rules::Rule;
+
+impl Ledger {
+    /// Marks the `fence` copies that have vanished. Other running copies do not rule out a clone: an agent on
+    /// the cloned disk may have started them.
+    pub(super) fn mark_vanished(&mut self, running: &[Workload]) {
+        if self.former_owner.is_some() || !Rule::EarlierLifeIsWaitedOut.is_enabled() {
+            return;
+        }
+        let running: BTreeSet<_> = running.iter().map(|run| (&run.replica, run.token)).collect();
+        for (replica, entry) in &mut self.entries {
+            let fenced = entry.spec.as_ref().is_some_and(|spec| spec.partition == PartitionPolicy::Fence);
+            let runs = entry.slot.held.is_some_and(|(token, _)| running.contains(&(replica, token)));
+            entry.vanished = fenced && !runs && entry.run == RunPhase::Waiting && entry.checkpoint.is_none();
+        }
+    }
+
+    /// Starts waiting out the earlier life at the first grant, which shows that the lead now grants leases to
+    /// this life and no longer to an earlier one.
+    pub(super) fn begin_to_wait_out(&mut self, now: BootTime, granted: Micros, out: &mut Vec<LedgerOutput>) {
+        if self.earlier_life_ends.is_none() && self.entries.values().any(|entry| entry.vanished) {
+            let wait = LeaseConfig { duration: granted, ..self.config.lease }.wait_out();
+            self.earlier_life_ends = Some(now + wait);
+            out.push(LedgerOutput::Note(LedgerNote::WaitsOutEarlierLife(wait)));
+        }
+    }
+
+    /// Closes the vanished copies once no earlier life can run them.
+    pub(super) fn close_vanished(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
+        if self.earlier_life_ends.take_if(|end| *end <= now).is_none() {
+            return;
+        }
+        for (replica, entry) in &mut self.entries {
+            if std::mem::take(&mut entry.vanished) && entry.checkpoint.is_none() {
+                stop(replica, entry, out);
+            }
+        }
+    }
+
+    /// Stops all copies that another member committed in this journal. The node requests no lease meanwhile,
+    /// so at the latest the guard stops them when that member's lease expires.
+    pub(super) fn stop_former_copies(&mut self, out: &mut Vec<LedgerOutput>) {
+        let Some((former, _)) = self.former_owner else { return };
+        out.push(LedgerOutput::Note(LedgerNote::ForeignJournal(former)));
+        for (replica, entry) in &mut self.entries {
+            entry.checkpoint = None;
+            stop(replica, entry, out);
+        }
+        self.reopen_if_empty(out);
+    }
+
+    /// Starts this member's own journal once none of the former member's copies runs.
+    pub(super) fn reopen_if_empty(&mut self, out: &mut Vec<LedgerOutput>) {
+        if let Some((_, incarnation)) = self.former_owner
+            && self.entries.values().all(|entry| entry.slot.held.is_none())
+        {
+            let record = LedgerRecord::Opened { node: self.config.id, incarnation };
+            self.replay(&record, incarnation);
+            out.push(LedgerOutput::Journal(record));
+        }
+    }
+}
+
+fn stop(replica: &ReplicaId, entry: &mut Entry, out: &mut Vec<LedgerOutput>) {
+    let Some((token, phase)) = entry.slot.held else { return };
+    if phase != HeldPhase::Stopping {
+        entry.slot.held = Some((token, HeldPhase::Stopping));
+        out.push(LedgerOutput::Journal(LedgerRecord::Stopping { replica: replica.clone(), token }));
+    }
+    out.push(LedgerOutput::Stop { replica: replica.clone(), token });
+}

@@ -1,0 +1,193 @@
+//! Starting copies, and handling the runtime's reports about them.
+
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::{ClosedReason, ControlMessage, HeldPhase, RunPhase};
+use codeco_protocol::token::Token;
+use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::workload::{Workload, WorkloadSpec};
+
+use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, RuntimeFact, SLOTS_MAX};
+
+/// Maximum delay before the room freed by a finished job is reported. Jobs that finish within it are reported
+/// together.
+const FREED_ROOM_REPORT_DELAY: Micros = Micros::from_millis(100);
+
+impl Ledger {
+    /// Starts a committed copy if it may run and is not running.
+    pub(super) fn start(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LedgerOutput>) {
+        let Some(entry) = self.entries.get(replica) else { return };
+        let (Some((token, HeldPhase::Committed)), Some(spec)) = (entry.slot.held, &entry.spec) else {
+            return;
+        };
+        if entry.run != RunPhase::Waiting || entry.vanished || !self.may_run(now, spec) {
+            return;
+        }
+        let workload = Workload { replica: replica.clone(), token, spec: spec.clone() };
+        if let Some(entry) = self.entries.get_mut(replica) {
+            entry.run = RunPhase::Starting;
+            // Any later start under this token follows this run, so the checkpoint is no longer fresh.
+            entry.spec.iter_mut().for_each(WorkloadSpec::mark_checkpoint_stale);
+        }
+        out.push(LedgerOutput::Start(workload));
+    }
+
+    pub(super) fn start_runnable(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
+        let waiting: Vec<ReplicaId> = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.run == RunPhase::Waiting && entry.spec.is_some())
+            .map(|(replica, _)| replica.clone())
+            .collect();
+        for replica in waiting {
+            self.start(now, &replica, out);
+        }
+    }
+
+    /// Reconciles the workloads found running at startup with the journal.
+    pub(super) fn handle_listed(&mut self, now: BootTime, running: &[Workload], out: &mut Vec<LedgerOutput>) {
+        self.mark_vanished(running);
+        for workload in running {
+            let (replica, token) = (&workload.replica, workload.token);
+            let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
+            match held {
+                Some((held, HeldPhase::Committed)) if held == token => {
+                    if let Some(entry) = self.entries.get_mut(replica).filter(|e| e.run == RunPhase::Waiting)
+                    {
+                        entry.run = RunPhase::Starting;
+                    }
+                }
+                // The copy was being stopped; the stop is repeated below.
+                Some((held, HeldPhase::Stopping)) if held == token => {}
+                None if !self.admitted && self.entries.len() < SLOTS_MAX => self.take_over(workload, out),
+                _ => {
+                    out.push(LedgerOutput::Note(LedgerNote::UnknownWorkload(replica.clone(), token)));
+                    out.push(LedgerOutput::Stop { replica: replica.clone(), token });
+                }
+            }
+        }
+        let stopping: Vec<_> = self
+            .entries
+            .iter()
+            .filter_map(|(replica, entry)| match entry.slot.held {
+                Some((token, HeldPhase::Stopping)) if entry.checkpoint.is_none() && !entry.vanished => {
+                    Some((replica.clone(), token))
+                }
+                _ => None,
+            })
+            .collect();
+        for (replica, token) in stopping {
+            out.push(LedgerOutput::Stop { replica, token });
+        }
+        self.stop_former_copies(out);
+        self.start_runnable(now, out);
+    }
+
+    /// Takes over a running copy after the node has lost its journal. The copy keeps the token it was started
+    /// with.
+    fn take_over(&mut self, workload: &Workload, out: &mut Vec<LedgerOutput>) {
+        let replica = workload.replica.clone();
+        let entry = self.entries.entry(replica.clone()).or_default();
+        entry.slot.held = Some((workload.token, HeldPhase::Committed));
+        entry.resources = workload.spec.resources.clone();
+        entry.spec.insert(workload.spec.clone()).mark_checkpoint_stale();
+        entry.run = RunPhase::Starting;
+        out.push(LedgerOutput::Journal(LedgerRecord::Committed {
+            replica: replica.clone(),
+            token: workload.token,
+            spec: workload.spec.clone(),
+        }));
+        out.push(LedgerOutput::Note(LedgerNote::TakenOver(replica, workload.token)));
+    }
+
+    pub(super) fn handle_runtime(
+        &mut self,
+        now: BootTime,
+        replica: &ReplicaId,
+        token: Token,
+        fact: &RuntimeFact,
+        out: &mut Vec<LedgerOutput>,
+    ) {
+        let Some(entry) = self.entries.get_mut(replica) else { return };
+        let Some((held, phase)) = entry.slot.held else { return };
+        if held != token || entry.checkpoint.is_some() {
+            return;
+        }
+        if let RuntimeFact::Checkpointed(reference) = fact {
+            self.store_checkpoint(replica, token, reference, out);
+            return;
+        }
+        // This node's own guard stopped the copy when its lease expired, so it ran here and this disk is not
+        // a clone.
+        if *fact == RuntimeFact::Fenced && std::mem::take(&mut entry.vanished) && phase == HeldPhase::Stopping
+        {
+            out.push(LedgerOutput::Stop { replica: replica.clone(), token });
+        }
+        let ended = match (fact, phase) {
+            (RuntimeFact::Stopped | RuntimeFact::Rejected(_), HeldPhase::Stopping) => {
+                Some(ClosedReason::Stopped)
+            }
+            // The runtime will never run it here, so close it and let the lead place it elsewhere.
+            (RuntimeFact::Rejected(why), _) => Some(ClosedReason::Rejected(why.clone())),
+            _ => None,
+        };
+        if let Some(reason) = ended {
+            *entry = Entry { slot: entry.slot, ..Entry::default() };
+            entry.slot.on_stopped(token);
+            out.push(LedgerOutput::Journal(LedgerRecord::Closed { replica: replica.clone(), token }));
+            self.prune();
+            if let Some(lead) = self.lead {
+                self.send_closed(lead, replica, token, reason, out);
+            }
+            return;
+        }
+        let before = entry.run;
+        match (fact, phase) {
+            (RuntimeFact::Rejected(_) | RuntimeFact::Checkpointed(_), _) => return,
+            // A finished job stays finished, even if its pod is removed.
+            _ if entry.has_finished() => return,
+            (RuntimeFact::Leaving, _) => entry.run = RunPhase::Leaving,
+            (RuntimeFact::Stopped | RuntimeFact::Fenced, _) => entry.run = RunPhase::Waiting,
+            (RuntimeFact::Starting, _) => entry.run = RunPhase::Starting,
+            (RuntimeFact::Ready, _) => entry.run = RunPhase::Ready,
+            (RuntimeFact::Finished, _) => entry.run = RunPhase::Finished,
+            (RuntimeFact::Failed, _) => entry.run = RunPhase::Failed,
+        }
+        let run = entry.run;
+        if run != before {
+            self.journal_finished(replica, token, before, out);
+        }
+        if run == RunPhase::Finished {
+            // Report the freed room to the lead promptly.
+            self.next_lease_request = self.next_lease_request.min(now + FREED_ROOM_REPORT_DELAY);
+        }
+        if let Some(lead) = self.lead {
+            let order = self.next_report_order();
+            let message = ControlMessage::Status { replica: replica.clone(), token, run, order };
+            out.push(LedgerOutput::Send { to: lead, message });
+        }
+        // Restart the copy if it was stopped by a lease expiry and the lease has since been renewed.
+        self.start(now, replica, out);
+    }
+
+    /// Journals that a copy has finished, or no longer has. The runtime forgets this on reboot, and finished
+    /// work must not run again.
+    fn journal_finished(
+        &self,
+        replica: &ReplicaId,
+        token: Token,
+        before: RunPhase,
+        out: &mut Vec<LedgerOutput>,
+    ) {
+        let Some(Entry { slot, run, spec: Some(spec), .. }) = self.entries.get(replica) else { return };
+        let (replica, spec) = (replica.clone(), spec.clone());
+        let record = match (*run, before) {
+            (RunPhase::Finished, _) => LedgerRecord::Finished { replica, token },
+            (_, RunPhase::Finished) => LedgerRecord::Committed { replica, token, spec },
+            _ => return,
+        };
+        // A stopping copy never runs again, so it needs no record.
+        if slot.held == Some((token, HeldPhase::Committed)) {
+            out.push(LedgerOutput::Journal(record));
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! The scale of scores: a replica's contribution to each term of the objective, and the values for an average
+//! replica.
+//!
+//! The planner, which optimizes all replicas of a cluster (`rebalance/terms.rs`), and the choice of a node
+//! for one replica use the same scale. Each part of a node's score is the increase of the term of the same
+//! name, in units of an average replica.
+
+use codeco_protocol::resources::Resources;
+use codeco_protocol::units::{Micros, MilliWatts};
+
+use super::score::{DELAY_REFERENCE, N, Site};
+
+/// Share of a resource above which load counts four times more.
+pub const SAFETY_SHARE: f64 = 0.8;
+/// Load thresholds, as shares of a node, each with the weight of the load above it.
+pub(super) const LOAD_LEVELS: [(f64, f64); 2] = [(0.5, 1.0), (SAFETY_SHARE, 4.0)];
+/// Extra weight of the delay above a channel's limit.
+pub(super) const EXCESS_DELAY_WEIGHT: f64 = 4.0;
+/// The unit of the load term: this share of the total demand, lying above [`LOAD_LEVELS`].
+const LOAD_UNIT_SHARE: f64 = 0.25;
+/// Lower bound on a term's divisor, as a share of the number of replicas or channels.
+const DIVISOR_FLOOR: f64 = 0.1;
+/// A node's load is assumed to vary by up to this share of its capacity while a replica is there. So an
+/// emptier node always scores a little better.
+const LOAD_SWING: f64 = 0.5;
+
+/// Minimum CPU use assumed for a replica, in millicores. A replica that requests nothing still uses some.
+const CPU_REQUEST_MIN: f64 = 10.0;
+
+/// Totals over a cluster that do not depend on the placement of its replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub struct ClusterTotals {
+    nodes: f64,
+    /// Total capacity: CPU in millicores, and memory in bytes.
+    cores: f64,
+    memory: f64,
+    /// Power of idle nodes, in mW.
+    idle: f64,
+    /// Power per millicore in mW, summed over nodes: `draw` excludes idle power, and `share` includes it.
+    draw: f64,
+    share: f64,
+    /// Number of nodes whose power is known.
+    powered: f64,
+    /// The price of a core summed over nodes, and the number of nodes that have a price.
+    price: f64,
+    priced: f64,
+    replicas: f64,
+    /// Total CPU requests of all replicas, in millicores.
+    demand: f64,
+    /// Number of replica pairs within the same service.
+    pairs: f64,
+    /// Number of communicating replica pairs, and the sum over those pairs of the cluster's mean delay
+    /// divided by their limit.
+    channels: f64,
+    limits: f64,
+}
+
+#[allow(clippy::cast_precision_loss)]
+impl ClusterTotals {
+    /// Adds a node.
+    pub fn add_node(
+        &mut self,
+        capacity: &Resources,
+        power: Option<(MilliWatts, MilliWatts)>,
+        price: Option<u64>,
+    ) {
+        self.nodes += 1.0;
+        self.cores += capacity.cpu.as_f64();
+        self.memory += capacity.memory.as_f64();
+        if let Some((idle, full)) = power {
+            let cores = capacity.cpu.as_f64().max(1.0);
+            self.idle += idle.as_f64();
+            self.draw += full.saturating_sub(idle).as_f64() / cores;
+            self.share += full.as_f64() / cores;
+            self.powered += 1.0;
+        }
+        if let Some(price) = price {
+            self.price += price as f64;
+            self.priced += 1.0;
+        }
+    }
+
+    /// Adds a service with `replicas` replicas that request `demand` millicores in total.
+    pub fn add_service(&mut self, replicas: f64, demand: f64) {
+        self.replicas += replicas;
+        self.demand += demand;
+        self.pairs += replicas * (replicas - 1.0) / 2.0;
+    }
+
+    /// Adds a channel between `pairs` replica pairs, in a cluster whose mean delay is `mean`.
+    pub fn add_channel(&mut self, pairs: f64, limit: Option<Micros>, mean: f64) {
+        self.channels += pairs;
+        self.limits += pairs * mean / limit_of(limit);
+    }
+
+    /// The unit of the load term, in millicores above [`LOAD_LEVELS`].
+    pub(super) fn load(&self) -> f64 {
+        self.demand * LOAD_UNIT_SHARE
+    }
+
+    /// The conversion factor from bytes of memory to millicores.
+    pub(super) fn memory(&self) -> f64 {
+        self.cores / self.memory.max(1.0)
+    }
+
+    /// The unit of the spread term, in pairs of copies on the same node.
+    pub(super) fn spread(&self) -> f64 {
+        (self.pairs / self.nodes.max(1.0)).max(self.replicas.max(1.0) * DIVISOR_FLOOR)
+    }
+
+    /// The unit of the delay term, in multiples of the delay limits.
+    pub(super) fn delay(&self) -> f64 {
+        self.limits.max(self.channels.max(1.0) * DIVISOR_FLOOR)
+    }
+
+    /// The unit of the power term, in mW.
+    pub(super) fn power(&self) -> f64 {
+        self.idle + self.demand * self.draw / self.nodes.max(1.0)
+    }
+
+    /// The unit of the price term, in millicores times the price of a core.
+    pub(super) fn price(&self) -> f64 {
+        self.demand * self.price / self.nodes.max(1.0)
+    }
+
+    /// Returns the units of the terms for an average replica.
+    #[must_use]
+    pub fn score_scale(&self) -> ScoreScale {
+        let replicas = self.replicas.max(1.0);
+        let size = self.demand / replicas;
+        let load = (self.load() / replicas).max(CPU_REQUEST_MIN * LOAD_UNIT_SHARE) / 1_000.0;
+        ScoreScale {
+            memory: self.memory(),
+            parts: [
+                load,
+                load,
+                self.spread() / replicas,
+                self.delay() / replicas,
+                // This differs from the cluster's power term, which includes the idle power of unused nodes.
+                size * self.share / self.powered.max(1.0) / 1_000.0,
+                1.0,
+                size * self.price / self.priced.max(1.0) / 1_000.0,
+            ],
+        }
+    }
+}
+
+/// The value of each score part for an average replica of the cluster. Node scores are normalized by these
+/// values.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct ScoreScale {
+    /// The conversion factor from bytes of memory to millicores.
+    memory: f64,
+    /// The values, in the order and units of the score parts.
+    pub(super) parts: [f64; N],
+}
+
+impl ScoreScale {
+    /// Returns the increase of each term if a replica were placed on `site`, in the order of the parts. A
+    /// value is `None` if its input is unknown.
+    pub(super) fn raw(&self, site: &Site, wanted: &Resources) -> [Option<f64>; N] {
+        let of = |all: f64, free: f64, add: f64| (all.max(1.0), (all - free).max(0.0), add);
+        let cpu =
+            of(site.capacity.cpu.as_f64(), site.free.cpu.as_f64(), wanted.cpu.as_f64().max(CPU_REQUEST_MIN));
+        let memory = of(site.capacity.memory.as_f64(), site.free.memory.as_f64(), wanted.memory.as_f64());
+        let both = |swing: f64| {
+            let rise = |(all, used, add): (f64, f64, f64)| {
+                all * (weighted_load((used + add) / all, swing) - weighted_load(used / all, swing))
+            };
+            (rise(cpu) + rise(memory) * self.memory) / 1_000.0
+        };
+        let (now, later) = (both(0.0), both(LOAD_SWING));
+        [
+            Some(now),
+            Some(later - now),
+            Some(f64::from(site.copies)),
+            site.distance(),
+            site.draws.map(|draws| draws.as_f64() / 1_000.0),
+            Some(0.0),
+            site.price(),
+        ]
+    }
+}
+
+/// Returns the expected weighted load of a node whose usage is uniformly distributed within `swing` of
+/// `share`.
+fn weighted_load(share: f64, swing: f64) -> f64 {
+    let over = |level: f64| match share - level {
+        over if over >= swing => over,
+        over if over <= -swing => 0.0,
+        over => (over + swing).powi(2) / (4.0 * swing),
+    };
+    LOAD_LEVELS.iter().map(|(level, factor)| factor * over(*level)).sum()
+}
+
+/// Returns the weighted delay of a channel, in multiples of its limit.
+pub(super) fn delay_in_limits(delay: Micros, limit: Option<Micros>) -> f64 {
+    let all = delay.as_f64() / limit_of(limit);
+    if limit.is_some() { all + EXCESS_DELAY_WEIGHT * (all - 1.0).max(0.0) } else { all }
+}
+
+/// Returns a channel's delay limit in microseconds, or the reference delay if it has none.
+pub(super) fn limit_of(limit: Option<Micros>) -> f64 {
+    limit.unwrap_or(DELAY_REFERENCE).as_f64().max(1.0)
+}

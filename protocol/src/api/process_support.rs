@@ -1,0 +1,91 @@
+//! Pod spec features that the `process` runtime does not support. Hubs use these lists for warnings, nodes
+//! for refusals.
+
+use serde_json::Value;
+
+use super::warnings::is_filled;
+
+/// Variable sources and pod fields that are available without Kubernetes.
+const SOURCES: [&str; 3] = ["secretKeyRef", "configMapKeyRef", "fieldRef"];
+const POD_FIELDS: [&str; 3] = ["metadata.name", "metadata.namespace", "spec.nodeName"];
+/// Volume types that the `process` runtime provides as directories.
+const VOLUMES: [&str; 5] = ["emptyDir", "hostPath", "persistentVolumeClaim", "secret", "configMap"];
+/// Security context fields that the `process` runtime supports.
+const USER: [&str; 3] = ["runAsUser", "runAsGroup", "runAsNonRoot"];
+const IGNORED_OF_POD: [&str; 8] = [
+    "activeDeadlineSeconds",
+    "dnsConfig",
+    "hostAliases",
+    "hostname",
+    "readinessGates",
+    "runtimeClassName",
+    "serviceAccountName",
+    "subdomain",
+];
+
+/// Iterates over the list at `key`, with indices. Yields nothing if the value is not a list.
+pub fn items<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
+    of[key].as_array().into_iter().flatten().enumerate()
+}
+
+/// Returns the paths of fields that a replica requires and only Kubernetes can provide.
+#[must_use]
+pub fn needs_kubernetes(pod: &Value) -> Vec<String> {
+    let mut needs: Vec<String> = ["initContainers", "resourceClaims"]
+        .into_iter()
+        .filter(|key| is_filled(&pod[key]))
+        .map(str::to_owned)
+        .collect();
+    for (at, container) in items(pod, "containers") {
+        let foreign =
+            items(container, "env").filter(|(_, variable)| !is_supported_source(&variable["valueFrom"]));
+        needs.extend(foreign.map(|(index, _)| format!("containers[{at}].env[{index}].valueFrom")));
+        let foreign = items(container, "volumeMounts").filter(|(_, mount)| !is_supported_mount(pod, mount));
+        needs.extend(foreign.map(|(index, _)| format!("containers[{at}].volumeMounts[{index}]")));
+        needs.extend(
+            is_filled(&container["volumeDevices"]).then(|| format!("containers[{at}].volumeDevices")),
+        );
+    }
+    needs
+}
+
+fn is_supported_source(from: &Value) -> bool {
+    match from["fieldRef"]["fieldPath"].as_str() {
+        Some(field) => POD_FIELDS.contains(&field),
+        None => from.is_null() || SOURCES.iter().any(|source| from[source].is_object()),
+    }
+}
+
+fn is_supported_mount(pod: &Value, mount: &Value) -> bool {
+    // A mount of an undefined volume is invalid in every runtime.
+    let Some((_, volume)) = items(pod, "volumes").find(|(_, volume)| volume["name"] == mount["name"]) else {
+        return true;
+    };
+    let is_folder = |kind: &&str| volume.get(kind).is_some_and(|source| !is_filled(&source["items"]));
+    VOLUMES.iter().any(is_folder) && !is_filled(&mount["subPathExpr"])
+}
+
+/// Returns the paths of fields that the `process` runtime ignores. `limits` is true if all its nodes can
+/// enforce CPU and memory limits.
+#[must_use]
+pub fn ignored_by_processes(pod: &Value, limits: bool) -> Vec<String> {
+    let security = |of: &Value, prefix: &str| {
+        let fields = of["securityContext"].as_object().into_iter().flatten();
+        let ignored = fields.filter(|(key, _)| !USER.contains(&key.as_str()));
+        ignored.map(|(key, _)| format!("{prefix}securityContext.{key:.64}")).collect::<Vec<_>>()
+    };
+    let mut ignored: Vec<String> =
+        IGNORED_OF_POD.into_iter().filter(|key| is_filled(&pod[key])).map(str::to_owned).collect();
+    ignored.extend(security(pod, ""));
+    for (at, container) in items(pod, "containers") {
+        let prefix = format!("containers[{at}].");
+        ignored.extend(security(container, &prefix));
+        let amounts = container["resources"]["limits"].as_object().into_iter().flat_map(|all| all.keys());
+        // Every runtime only counts extended resources, so they are not reported.
+        let idle = amounts
+            .filter(|name| !(name.contains('/') || (limits && matches!(name.as_str(), "cpu" | "memory"))));
+        ignored.extend(idle.map(|name| format!("{prefix}resources.limits.{name:.64}")));
+        ignored.extend(is_filled(&container["lifecycle"]).then(|| format!("{prefix}lifecycle")));
+    }
+    ignored
+}

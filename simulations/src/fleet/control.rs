@@ -1,0 +1,112 @@
+//! Control messages between processes.
+
+use codeco_placement::cores::Core as _;
+use codeco_placement::election::elector::ElectorInput;
+use codeco_placement::home::Home;
+use codeco_placement::ledger::LedgerInput;
+use codeco_placement::senders::may_send;
+use codeco_protocol::messages::{Addressee, ControlMessage};
+
+use super::world::{Event, World};
+use crate::engine::invariant::Violation;
+
+/// Delay of a message to a core of the same process, in microseconds.
+const LOCAL_DELAY: std::ops::Range<u64> = 10..300;
+
+impl World {
+    /// Sends the control messages of one step, as one ordered batch per recipient.
+    pub(crate) fn send_control(&mut self, from: usize, messages: Vec<(usize, ControlMessage)>) {
+        let mut letters: Vec<(usize, Vec<ControlMessage>)> = Vec::new();
+        for (to, message) in messages {
+            match letters.iter_mut().find(|(known, _)| *known == to) {
+                Some((_, letter)) => letter.push(message),
+                None => letters.push((to, vec![message])),
+            }
+        }
+        for (to, letter) in letters {
+            self.send(from, to, letter);
+        }
+    }
+
+    fn send(&mut self, from: usize, to: usize, messages: Vec<ControlMessage>) {
+        if from == to {
+            let span = self.rng.u64(LOCAL_DELAY);
+            self.after(span, Event::Control { to, from, messages });
+            return;
+        }
+        let many = messages.len() as u64;
+        self.counts.sent += many;
+        self.traffic.control_batch(&mut self.sent[from], &messages);
+        let Some(process) = &self.machines[from].process else { return };
+        let now = self.now;
+        let open = process.links.get(&to).is_some_and(|link| link.session_at <= now);
+        if !open || !self.net.passes(from, to) {
+            self.counts.undelivered += many;
+            return;
+        }
+        let (until, lag) = self.machines[to].echo;
+        if until > now {
+            self.counts.echoes += many;
+            let span = self.net.delay(from, to, &mut self.rng);
+            self.after(span + lag, Event::Control { to, from, messages: messages.clone() });
+        }
+        if self.net.repeats(&mut self.rng) {
+            self.counts.repeated += many;
+            self.transmit_batch(from, to, messages.clone());
+        }
+        self.transmit_batch(from, to, messages);
+    }
+
+    fn transmit_batch(&mut self, from: usize, to: usize, messages: Vec<ControlMessage>) {
+        let many = messages.len() as u64;
+        let Some(span) = self.net.batch_delay(from, to, &mut self.rng) else {
+            self.counts.lost += many;
+            return;
+        };
+        self.counts.delayed += if span >= 500_000 { many } else { 0 };
+        self.after(span, Event::Control { to, from, messages });
+    }
+
+    pub(crate) fn deliver(
+        &mut self,
+        to: usize,
+        from: usize,
+        messages: Vec<ControlMessage>,
+    ) -> Result<(), Violation> {
+        let sender = self.machines[from].identity.clone();
+        let id = sender.id;
+        let (mut to_lead, mut to_home) = (Vec::new(), Vec::new());
+        for message in messages {
+            if !self.accepts(to, from, &message) {
+                continue;
+            }
+            match message.addressee() {
+                Addressee::Ledger => {
+                    if let ControlMessage::LeaseGrant { duration, .. } = &message {
+                        self.lease_from_receipt(to, *duration);
+                    }
+                    self.forget_closed(to, &message);
+                    self.feed_ledger(to, LedgerInput::Message { from: id, message })?;
+                }
+                Addressee::Lead => to_lead.push(ElectorInput::Message { from: id, message }),
+                Addressee::Home => to_home.extend(Home::message(&sender, message)),
+            }
+        }
+        self.feed_elector_all(to, to_lead)?;
+        self.feed_home_all(to, to_home)
+    }
+
+    /// Returns `true` if the recipient is running and accepts this message from this sender.
+    fn accepts(&mut self, to: usize, from: usize, message: &ControlMessage) -> bool {
+        let (machine, sender) = (&self.machines[to], &self.machines[from]);
+        let Some(process) = &machine.process else { return false };
+        if !may_send(&machine.identity, process.lead, &sender.identity, message) {
+            self.counts.refused += 1;
+            return false;
+        }
+        self.counts.delivered += 1;
+        let (name, other) = (&machine.name, &sender.name);
+        self.log.line(self.now, format_args!("{name} <- {other} {}", crate::engine::log::Brief(message)));
+        true
+    }
+}

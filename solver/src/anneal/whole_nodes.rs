@@ -1,0 +1,93 @@
+//! Steps that move all replicas of a node. A node draws idle power until its last replica has left, so moving
+//! replicas one by one would only add cost on the way.
+//!
+//! If all nodes are nearly full, none can be emptied in one step either. So for a while replicas on some
+//! nodes are penalised, and leave when they can.
+
+use super::super::state::State;
+use super::Annealing;
+
+/// Maximum number of replicas moved in one whole-node step.
+const REPLICAS_MAX: usize = 48;
+/// Number of target nodes sampled for each replica.
+const TARGET_SAMPLES: usize = 6;
+/// Penalty on a node being emptied: a replica pays this multiple of the node's idle cost, times its share of
+/// the safe capacity.
+const PENALTY: f64 = 8.0;
+/// Out of 256 times, the number in which a second node is emptied too.
+const SECOND_NODE: u8 = 77;
+
+/// Returns the nodes whose idle cost is at least the average.
+pub(super) fn costly<const W: usize>(state: &State<W>) -> Vec<u32> {
+    let all: i64 = (0..state.nodes()).map(|node| state.idle_cost(node)).sum();
+    let mean = all / state.nodes().max(1) as i64;
+    let is_costly = |node: &usize| state.idle_cost(*node) >= mean.max(1) && state.can_be_penalised(*node);
+    (0..state.nodes()).filter(is_costly).map(|node| node as u32).collect()
+}
+
+impl<const W: usize> Annealing<W> {
+    /// Empties a node, sending each replica to the best of a few non-empty nodes. Half of the time it instead
+    /// exchanges all replicas with another node, which may be empty.
+    pub(super) fn move_nodes(&mut self, limit: i64) {
+        let (node, other) = (self.below(self.state.nodes()), self.below(self.state.nodes()));
+        let count = self.state.on(node).len();
+        if count == 0 || count + self.state.on(other).len() > REPLICAS_MAX || node == other {
+            return;
+        }
+        let before = self.state.cost();
+        self.moved.clear();
+        let is_possible = if self.rng.bool() { self.empty(node) } else { self.exchange(node, other) };
+        self.commit_or_undo(is_possible, before, limit);
+    }
+
+    /// Clears all penalties and, while draining, penalises the next nodes to be emptied.
+    pub(super) fn update_penalties(&mut self) {
+        for at in 0..self.costly.len() {
+            self.state.set_penalty(self.costly[at] as usize, 0.0);
+        }
+        if self.drains && !self.costly.is_empty() {
+            self.turn = (self.turn + 1) % self.costly.len();
+            let another = (self.rng.u8(..) < SECOND_NODE).then(|| self.below(self.costly.len()));
+            for at in [Some(self.turn), another].into_iter().flatten() {
+                self.state.set_penalty(self.costly[at] as usize, PENALTY);
+            }
+        }
+    }
+
+    fn empty(&mut self, node: usize) -> bool {
+        // Move the largest first; the smaller ones find room more easily.
+        while let Some(replica) = self.largest_on(node) {
+            let mut best: Option<(i64, usize)> = None;
+            for _ in 0..TARGET_SAMPLES {
+                let to = self.below(self.state.nodes());
+                if to == node || self.state.on(to).is_empty() || !self.state.fits(replica, to) {
+                    continue;
+                }
+                let cost = self.state.shift_cost(replica, to);
+                if best.is_none_or(|best| cost < best.0) && !self.state.is_barred(replica, to) {
+                    best = Some((cost, to));
+                }
+            }
+            if !best.is_some_and(|(_, to)| self.try_apply(replica, to)) {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn largest_on(&self, node: usize) -> Option<usize> {
+        let there = self.state.on(node).iter().map(|replica| *replica as usize);
+        there.min_by_key(|replica| self.ranks[*replica])
+    }
+
+    fn exchange(&mut self, one: usize, other: usize) -> bool {
+        let (here, there) = (self.state.on(one).to_vec(), self.state.on(other).to_vec());
+        for (replicas, from, to) in [(here, one, other), (there, other, one)] {
+            for replica in replicas {
+                self.moved.push((replica, from as u32));
+                self.state.apply(replica as usize, to);
+            }
+        }
+        self.moved.iter().all(|(moved, _)| self.state.is_possible(*moved as usize))
+    }
+}

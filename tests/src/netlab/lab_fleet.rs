@@ -1,0 +1,193 @@
+//! Runs a fleet on the machines of a network lab.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::tools::NamespaceGuard;
+use super::{Lab, Place, Process};
+use crate::fleet::kill;
+use crate::{Fleet, FleetShape, TestError, mentioning};
+
+/// Size of a small disk in KiB: enough for a run without faults.
+const SMALL_DISK_KIB: u32 = 16 << 10;
+/// Path of libfaketime below a library folder on Debian.
+const FAKETIME: &str = "faketime/libfaketime.so.1";
+
+/// The fleet to run, and the agents (by index) that need a special setup.
+#[derive(Debug, Clone)]
+pub struct LabPlan {
+    /// Seed of all random choices.
+    pub seed: u64,
+    /// Size of the fleet.
+    pub shape: FleetShape,
+    /// Agents behind a router of their own.
+    pub behind_nat: Vec<usize>,
+    /// Agents with a wall clock of their own.
+    pub own_clock: Vec<usize>,
+    /// Agents with a small disk of their own.
+    pub small_disk: Vec<usize>,
+}
+
+/// A fleet with one lab machine per member. The creating thread moves into the hub's network namespace, and
+/// must also be the one that drops this.
+#[derive(Debug)]
+pub struct LabFleet {
+    /// The fleet.
+    pub fleet: Fleet,
+    clocks: PathBuf,
+    _entered: NamespaceGuard,
+    /// The machines.
+    pub lab: Lab,
+}
+
+impl LabFleet {
+    /// Creates the machines, starts a fleet on them, and waits until all members are ready.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn start(plan: &LabPlan) -> Result<Self, TestError> {
+        let mut lab = Lab::new(plan.seed)?;
+        lab.add(Place::Hub)?;
+        let agents = plan.shape.clusters * plan.shape.nodes;
+        for at in 0..usize::try_from(agents).unwrap_or_default() {
+            if plan.behind_nat.contains(&at) {
+                lab.add_behind_nat(Place::Agent(at))?;
+            } else {
+                lab.add(Place::Agent(at))?;
+            }
+        }
+        let entered = lab.enter(Place::Hub)?;
+        let (mut clocks, mut prepared) = (PathBuf::new(), Ok(()));
+        let fleet = Fleet::start_placed(plan.shape, false, |local| {
+            clocks = local.hub_state().with_file_name("clocks");
+            prepared = prepare(&lab, plan, &clocks, local);
+        });
+        prepared?;
+        Ok(Self { fleet: fleet?, clocks, _entered: entered, lab })
+    }
+
+    /// Process id, if it runs.
+    #[must_use]
+    pub fn pid(&self, process: Process) -> Option<u32> {
+        let local = &self.fleet.local;
+        match process {
+            Process::Hub => local.hub_pid(),
+            Process::Agent(at) => local.agents()[at].pid(),
+            Process::Guard(at) => {
+                let folder = local.agents()[at].state.display().to_string();
+                let of_guard = |line: &str| line.contains("/guard ");
+                mentioning(&folder).into_iter().find(|(_, line)| of_guard(line)).map(|(pid, _)| pid)
+            }
+        }
+    }
+
+    /// Restarts members that have exited by themselves, and returns their names.
+    ///
+    /// # Errors
+    /// [`TestError::Fleet`].
+    pub fn restart_exited(&mut self) -> Result<Vec<String>, TestError> {
+        let died = self.fleet.local.reap();
+        for member in &died {
+            match member.agent {
+                Some(at) => self.fleet.local.start_agent(at)?,
+                None => self.fleet.local.start_hub()?,
+            }
+        }
+        Ok(died.into_iter().map(|member| member.name).collect())
+    }
+
+    /// Waits until every member reports ready.
+    ///
+    /// # Errors
+    /// [`TestError::Fleet`].
+    pub fn wait_ready(&mut self) -> Result<(), TestError> {
+        self.fleet.local.wait_hub()?;
+        for at in 0..self.fleet.local.agents().len() {
+            self.fleet.local.wait_agent(at)?;
+        }
+        Ok(())
+    }
+
+    /// The log of an agent.
+    #[must_use]
+    pub fn log_of(&self, at: usize) -> String {
+        let agent = &self.fleet.local.agents()[at];
+        let path = self.fleet.local.log_path(&format!("{}-{}", agent.cluster, agent.name));
+        String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+    }
+
+    /// Sets the wall clock offset of an agent that has its own clock.
+    ///
+    /// # Errors
+    /// [`TestError::File`].
+    pub fn set_clock(&self, at: usize, by_seconds: i64) -> Result<(), TestError> {
+        write_clock(&self.clocks, at, by_seconds)
+    }
+}
+
+impl Drop for LabFleet {
+    /// Unmounts the disks after their processes have ended, and before the fleet's folder is removed.
+    fn drop(&mut self) {
+        self.fleet.local.stop();
+        self.fleet.guards().into_iter().for_each(kill);
+        self.lab.unmount();
+    }
+}
+
+fn prepare(
+    lab: &Lab,
+    plan: &LabPlan,
+    clocks: &Path,
+    local: &mut codeco_console::local::LocalFleet,
+) -> Result<(), TestError> {
+    fs::create_dir_all(clocks).map_err(TestError::file(clocks))?;
+    local.set_host(lab.address(Place::Hub));
+    for at in 0..local.agents().len() {
+        let place = Place::Agent(at);
+        let mut launcher = lab.launcher(place);
+        if plan.own_clock.contains(&at) {
+            write_clock(clocks, at, 0)?;
+            launcher.extend(clock_of(&clocks.join(at.to_string())));
+        }
+        if plan.behind_nat.contains(&at) {
+            launcher.extend(["sh", "-c", "exec \"$@\" --dial-out-only", "sh"].map(OsString::from));
+        }
+        if plan.small_disk.contains(&at) {
+            lab.mount(&local.agents()[at].state, SMALL_DISK_KIB)?;
+        }
+        local.set_agent_launcher(at, launcher, lab.address(place));
+    }
+    Ok(())
+}
+
+/// Writes the clock offset to a temporary file and renames it, so that readers never see a partial value.
+fn write_clock(clocks: &Path, at: usize, by_seconds: i64) -> Result<(), TestError> {
+    let (path, beside) = (clocks.join(at.to_string()), clocks.join(format!("{at}.new")));
+    fs::write(&beside, format!("{by_seconds:+}\n")).map_err(TestError::file(&beside))?;
+    fs::rename(&beside, &path).map_err(TestError::file(&path))
+}
+
+/// Path of libfaketime, which gives a process its own wall clock, if it is installed.
+#[must_use]
+pub fn faketime() -> Option<PathBuf> {
+    let folders = ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib"];
+    folders.iter().map(|folder| Path::new(folder).join(FAKETIME)).find(|path| path.exists())
+}
+
+/// Command prefix that offsets a program's wall clock by the value in `file`. Monotonic clocks, which leases
+/// use, are not affected.
+fn clock_of(file: &Path) -> Vec<OsString> {
+    let mut words = vec![OsString::from("env")];
+    let mut set = |name: &str, value: &Path| {
+        let mut word = OsString::from(format!("{name}="));
+        word.push(value);
+        words.push(word);
+    };
+    set("LD_PRELOAD", &faketime().unwrap_or_default());
+    set("FAKETIME_TIMESTAMP_FILE", file);
+    for name in ["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC", "NO_FAKE_STAT"] {
+        set(name, Path::new("1"));
+    }
+    words
+}

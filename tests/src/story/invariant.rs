@@ -1,0 +1,39 @@
+//! Safety invariants of the product. Machine load never excuses a violation.
+
+use std::fmt::Debug;
+use std::sync::Mutex;
+use std::sync::PoisonError;
+
+/// The first violation seen in this process.
+static VIOLATION: Mutex<Option<String>> = Mutex::new(None);
+
+/// Asserts a safety invariant: any item in `found` ends the story and fails it without a rerun.
+///
+/// # Panics
+/// If `found` is not empty.
+#[track_caller]
+pub fn never<T: Debug>(what: &str, found: impl IntoIterator<Item = T>) {
+    let found: Vec<T> = found.into_iter().collect();
+    if !found.is_empty() {
+        record_violation(format!("{what}: {found:#?}"));
+        check();
+    }
+}
+
+/// Records a violation from a thread that cannot end the story. The story's next poll ends it.
+pub(crate) fn record_violation(what: String) {
+    VIOLATION.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(what);
+}
+
+/// The violation that this process has recorded, if any.
+pub(super) fn violation() -> Option<String> {
+    VIOLATION.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+/// Panics if a violation was recorded.
+#[track_caller]
+pub(crate) fn check() {
+    if let Some(what) = violation() {
+        panic!("BROKEN PROMISE: {what}");
+    }
+}
