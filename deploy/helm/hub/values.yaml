@@ -1,7 +1,7 @@
 # Every value is described here and checked by values.schema.json.
 
 image:
-  # Built from deploy/images/hub.Containerfile; where your cluster pulls it from.
+  # Built from deploy/images/Containerfile, target hub; where your cluster pulls it from.
   repository: codeco-hub
   # That of the chart if it is empty.
   tag: ""
@@ -28,7 +28,7 @@ persistence:
 # Further settings of the hub, by the names that `codeco hub --help` lists, such as CODECO_TRUST_DOMAIN: fleet.example.
 settings: {}
 
-# Measured: see docs/install.md. No limit of processor: a hub that is held up is taken for a dead one.
+# No CPU limit: a hub that is held up is taken for a dead one.
 resources:
   requests:
     cpu: 50m

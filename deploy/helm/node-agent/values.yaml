@@ -10,7 +10,7 @@ join:
   secret: codeco-join
 
 image:
-  # Built from deploy/images/agent.Containerfile; where your cluster pulls it from.
+  # Built from deploy/images/Containerfile, target agent; where your cluster pulls it from.
   repository: codeco-agent
   # That of the chart if it is empty.
   tag: ""
@@ -50,7 +50,7 @@ kepler:
 # Folder of each node for what its agent must not lose: who it is, and what it has promised.
 stateFolder: /var/lib/codeco/agent
 
-# Measured: see docs/install.md. No limit of processor: an agent that is held up takes others for dead ones.
+# Measured: see docs/benchmarks.md. No CPU limit: an agent that is held up takes others for dead ones.
 resources:
   requests:
     cpu: 20m
