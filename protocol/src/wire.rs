@@ -48,8 +48,6 @@ pub mod kinds {
     pub const SIGNED_TRUST: u16 = 9;
     /// The start time of a member's life; follows [`HELLO`] and [`WELCOME`].
     pub const LIFE: u16 = 10;
-    /// First number for messages defined outside `wire`, `identity` and `transport`.
-    pub const FIRST_FREE: u16 = 16;
 }
 
 /// Bytes that are forwarded without being decoded, such as another member's records. They may contain an

@@ -196,10 +196,4 @@ pub struct Workload {
     pub spec: WorkloadSpec,
 }
 
-impl Workload {
-    /// The application's uid.
-    #[must_use]
-    pub fn app(&self) -> AppUid {
-        self.replica.app
-    }
-}
+impl Workload {}

@@ -196,12 +196,6 @@ impl PeerConnection {
         &self.inner.facts.identity
     }
 
-    /// Returns the expiry of the certificate that the peer presented in the handshake.
-    #[must_use]
-    pub fn certificate_expiry(&self) -> WallTime {
-        self.inner.facts.chain.validity.not_after
-    }
-
     /// Returns a summary of the chain that the peer presented in the handshake.
     #[must_use]
     pub fn chain(&self) -> &ChainSummary {

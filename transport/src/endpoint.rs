@@ -378,12 +378,6 @@ impl Transport {
         self.inner.endpoint.local_addr()
     }
 
-    /// Connections open now, including those in their handshake.
-    #[must_use]
-    pub fn open_connections(&self) -> usize {
-        self.inner.endpoint.open_connections()
-    }
-
     /// Counters.
     #[must_use]
     pub fn stats(&self) -> TransportStats {

@@ -82,12 +82,6 @@ impl Counters {
         self.restarts.fetch_add(1, Relaxed);
     }
 
-    /// Returns the number of queued messages.
-    #[must_use]
-    pub fn depth(&self) -> u64 {
-        self.depth.load(Relaxed)
-    }
-
     /// All counters as they are now, not atomically with each other.
     #[must_use]
     pub fn snapshot(&self) -> CountersSnapshot {
@@ -256,11 +250,6 @@ impl Introspection {
             })
         };
         Arc::clone(lock(&self.actors).entry(path.clone()).or_insert_with(new))
-    }
-
-    /// Drops an actor from the list, for actors that come and go.
-    pub fn forget(&self, path: &str) {
-        lock(&self.actors).remove(path);
     }
 
     /// All actors by path.

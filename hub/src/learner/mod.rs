@@ -162,12 +162,6 @@ impl Learner {
         let last = self.published.clone().unwrap_or(empty);
         ModelFact { artefact: Vec::new(), checksum: 0, activity: self.doing.clone(), ..last }
     }
-
-    /// Returns the most recently published model.
-    #[must_use]
-    pub fn published(&self) -> Option<&ModelFact> {
-        self.published.as_ref()
-    }
 }
 
 /// Returns the mean loss of a model, and of each baseline that is defined for all `examples`.

@@ -84,12 +84,6 @@ impl Electorate {
             && self.voters.values().any(|role| *role == VoterRole::Member)
     }
 
-    /// Returns the voter entry of `member`, with any incarnation.
-    #[must_use]
-    pub fn voter_of(&self, member: MemberId) -> Option<Voter> {
-        self.voters.keys().find(|voter| voter.member == member).copied()
-    }
-
     /// The number of voters.
     #[must_use]
     pub fn size(&self) -> usize {

@@ -234,12 +234,6 @@ impl Scheduler {
         self.counts.change(pod, at, is_added, &self.namespaces);
     }
 
-    /// Returns the number of pods on nodes.
-    #[must_use]
-    pub fn pods(&self) -> usize {
-        self.pods.len()
-    }
-
     /// Returns the number of nodes.
     #[must_use]
     pub fn nodes(&self) -> usize {

@@ -62,11 +62,6 @@ impl Scheduler {
         Some(Eviction { node: self.nodes[at].spec.name.clone(), victims })
     }
 
-    /// Releases the resources reserved for a pod.
-    pub fn drop_nomination(&mut self, uid: &str) {
-        self.nominations.remove(uid);
-    }
-
     fn victims_on(&mut self, at: usize, pod: &PodSpec) -> Option<(EvictionCost, Vec<Arc<PodSpec>>)> {
         let node = &self.nodes[at];
         let there = node.pods.iter().filter_map(|uid| Some(Arc::clone(&self.pods.get(uid)?.pod)));
@@ -128,10 +123,4 @@ impl Scheduler {
     }
 }
 
-impl Reason {
-    /// Returns `true` if evicting other pods may remove this reason.
-    #[must_use]
-    pub fn is_resolvable_by_preemption(&self) -> bool {
-        !matches!(self, Self::Unschedulable | Self::Taint | Self::Affinity | Self::Volume | Self::SpreadLabel)
-    }
-}
+impl Reason {}

@@ -33,16 +33,6 @@ impl Amounts {
         }
     }
 
-    /// Subtracts amounts that were added before.
-    pub fn subtract(&mut self, less: &Self) {
-        self.common.iter_mut().zip(less.common).for_each(|(rest, less)| *rest = rest.saturating_sub(less));
-        for (name, less) in &less.others {
-            if let Some(rest) = self.others.get_mut(name) {
-                *rest = rest.saturating_sub(*less);
-            }
-        }
-    }
-
     /// Raises each resource to at least its amount in `floor`.
     pub fn raise_to(&mut self, floor: &Self) {
         self.common.iter_mut().zip(floor.common).for_each(|(own, floor)| *own = floor.max(*own));

@@ -104,12 +104,6 @@ impl ResolvedApp {
     pub fn replicas(&self) -> u32 {
         self.services.iter().map(|service| service.replicas).sum()
     }
-
-    /// Returns the service with the given name.
-    #[must_use]
-    pub fn service(&self, name: &ServiceName) -> Option<&ResolvedService> {
-        self.services.iter().find(|service| service.name == *name)
-    }
 }
 
 /// Boxed because the error is large and rarely constructed here.

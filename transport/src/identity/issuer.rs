@@ -76,12 +76,6 @@ impl ClusterIssuer {
         sign_member(&self.certificate, self.key.pair(), request, &id, validity)
     }
 
-    /// The member that holds its key.
-    #[must_use]
-    pub fn holder(&self) -> MemberId {
-        self.id.holder
-    }
-
     pub(super) fn key(&self) -> &MemberKey {
         &self.key
     }
