@@ -9,7 +9,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use codeco_console::local::RuntimeKind;
-use codeco_placement::lease::LeaseConfig;
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::api::{AppView, ClusterView, EventView, ReplicaView};
 use codeco_protocol::units::Micros;
 

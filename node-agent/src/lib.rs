@@ -6,5 +6,6 @@ pub mod agent;
 pub mod give;
 pub mod guard;
 pub mod program;
+pub mod replica;
 pub mod runtime;
 pub mod scheduler;

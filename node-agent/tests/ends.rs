@@ -7,8 +7,10 @@ mod support;
 
 use std::fs::File;
 
+use codeco_actors::clock::boot_now;
 use codeco_node_agent::guard::probe_namespaces;
-use codeco_node_agent::runtime::{ProcessRuntime, Runtime, RuntimeEventKind, boot_now};
+use codeco_node_agent::replica::RuntimeEventKind;
+use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::PartitionPolicy;
 use rustix::process::{Pid, Signal, geteuid, kill_process};

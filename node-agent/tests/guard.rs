@@ -9,9 +9,9 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use codeco_node_agent::runtime::{
-    ProcessRuntime, ReplicaPhase, Runtime, RuntimeEventKind, StartError, boot_now,
-};
+use codeco_actors::clock::boot_now;
+use codeco_node_agent::replica::{ReplicaPhase, RuntimeEventKind, StartError};
+use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, Workload};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process};

@@ -8,9 +8,9 @@ mod pod_spec;
 mod probes;
 mod support;
 
-use codeco_node_agent::runtime::{
-    Exit, LogsError, ProcessRuntime, ReplicaPhase, Runtime, RuntimeEventKind, StartError, StopError, boot_now,
-};
+use codeco_actors::clock::boot_now;
+use codeco_node_agent::replica::{Exit, LogsError, ReplicaPhase, RuntimeEventKind, StartError, StopError};
+use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy};

@@ -4,9 +4,8 @@
 
 mod support;
 
-use codeco_node_agent::runtime::{
-    ReplicaPhase, Runtime, RuntimeEventKind, SimulatedOptions, SimulatedRuntime, StartError,
-};
+use codeco_node_agent::replica::{ReplicaPhase, RuntimeEventKind, StartError};
+use codeco_node_agent::runtime::{Runtime, SimulatedOptions, SimulatedRuntime};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::PartitionPolicy;
 use support::*;

@@ -8,10 +8,10 @@ use codeco_protocol::messages::{Addressee, ControlMessage};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::wire::WireMessage;
 
-use super::election::elector::{ElectionRecord, Elector, ElectorInput, ElectorOutput};
-use super::home::{Home, HomeInput, HomeOutput, HomeRecord};
-use super::lead::LeadRecord;
-use super::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
+use crate::election::elector::{ElectionRecord, Elector, ElectorInput, ElectorOutput};
+use crate::home::{Home, HomeInput, HomeOutput, HomeRecord};
+use crate::lead::LeadRecord;
+use crate::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
 
 /// One output of a core, classified by how the shell handles it.
 #[derive(Debug)]

@@ -15,12 +15,12 @@ use codeco_protocol::token::{Epoch, Term, Token};
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 
-use super::brake::Missing;
-use super::election::elector::Elector;
-use super::election::electorate::{Electorate, Voter, VoterRole};
-use super::home::{App, Home};
-use super::lead::{Lead, Member};
-use super::ledger::{Entry, Ledger};
+use crate::election::elector::Elector;
+use crate::election::electorate::{Electorate, Voter, VoterRole};
+use crate::home::{App, Home};
+use crate::lead::{Lead, Member};
+use crate::ledger::{Entry, Ledger};
+use crate::rules::brake::Missing;
 
 fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
@@ -294,8 +294,8 @@ mod tests {
     use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, Workload};
 
     use super::*;
-    use crate::lease::LeaseConfig;
     use crate::ledger::{LedgerConfig, LedgerInput, RuntimeFact};
+    use crate::rules::lease::LeaseConfig;
 
     fn workload(index: u32) -> Workload {
         let spec = WorkloadSpec {

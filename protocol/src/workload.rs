@@ -5,7 +5,7 @@ use std::fmt;
 
 use bincode::{Decode, Encode};
 
-use crate::ids::{AppName, AppUid, Namespace, ReplicaId, ServiceName};
+use crate::ids::{AppName, Namespace, ReplicaId, ServiceName};
 use crate::resources::Resources;
 use crate::token::Token;
 use crate::units::{BitsPerSecond, Micros};

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use codeco_protocol::ids::Identity;
 use codeco_protocol::path::PathSample;
-use codeco_protocol::units::WallTime;
 use quinn::{Connection, ConnectionError, ReadError, RecvStream, SendDatagramError, SendStream};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::Mutex;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use codeco_placement::decision::{Decision, Level};
-use codeco_placement::score;
+use codeco_placement::ranking::decision::{Decision, Level};
+use codeco_placement::ranking::score;
 use codeco_protocol::api;
 use codeco_protocol::api::{
     Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, InputAge, ScorePart,

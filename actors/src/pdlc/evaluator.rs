@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use codeco_placement::advice::Peak;
+use codeco_placement::ranking::advice::Peak;
 use codeco_protocol::gossip::{GateFact, GateState, HORIZON, LoadFact, LossPpm, ModelFact, WHOLE, WINDOW};
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::WallTime;

@@ -377,8 +377,8 @@ mod tests {
 
     use super::*;
     use codeco_placement::home::{Home, HomeInput};
-    use codeco_placement::lease::LeaseConfig;
     use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput};
+    use codeco_placement::rules::lease::LeaseConfig;
 
     #[test]
     fn inputs_that_wait_are_taken_together_and_none_is_lost_with_a_mailbox() {

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use codeco_actors::evidence::decision_view;
-use codeco_placement::decision::{Decision, Level as DecidedBy};
 use codeco_placement::home::{ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, Plan};
 use codeco_placement::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
-use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, RuntimeFact};
+use codeco_placement::ranking::decision::{Decision, Level as DecidedBy};
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{DecisionView, load_manifests};
 use codeco_protocol::demands::NodeTraits;

@@ -7,8 +7,8 @@ mod published;
 #[path = "../../../protocol/tests/samples/mod.rs"]
 mod samples;
 
-use codeco_placement::decision::Level as DecidedBy;
 use codeco_placement::home::PlanAction;
+use codeco_placement::ranking::decision::Level as DecidedBy;
 use codeco_protocol::demands::Level;
 use codeco_protocol::units::Micros;
 use harness::{Harness, Node, channel, clusters, distinct, id, manifest};

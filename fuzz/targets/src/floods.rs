@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use codeco_membership::{Liveness, MEMBERS_MAX, MembershipInput, Ring, RingConfig, Views};
 use codeco_placement::home::{AppRecords, Home, HomeConfig, HomeInput, HomeRecord};
-use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{
     Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, LedgerRecord, SLOTS_MAX,
 };
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::gossip::{Delta, Fact, Life, Rumor};
 use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::messages::ControlMessage;

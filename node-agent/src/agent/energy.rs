@@ -25,7 +25,8 @@ use super::options::{AgentConfig, RuntimeKind};
 use super::rapl::{self, Registers};
 use super::workloads::Workloads;
 use super::{LedgerRef, Periodic};
-use crate::runtime::{RunningReplica, kubernetes::pod_name};
+use crate::replica::RunningReplica;
+use crate::runtime::kubernetes::pod_name;
 
 /// Timeout for Kepler's complete response.
 const KEPLER_DEADLINE: Duration = Duration::from_secs(5);

@@ -18,7 +18,7 @@ use codeco_protocol::token::Term;
 
 use super::rebalancing::Rebalancer;
 use super::workloads::Workloads;
-use crate::runtime::RunningReplica;
+use crate::replica::RunningReplica;
 
 pub(super) struct AgentInspector {
     pub(super) member: Arc<Member>,

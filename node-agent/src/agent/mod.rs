@@ -43,9 +43,10 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
+use crate::replica::RuntimeEvent;
 use crate::runtime::{
     ConnectError, GuardPlan, KubernetesError, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime,
-    RuntimeEvent, SimulatedOptions, SimulatedRuntime,
+    SimulatedOptions, SimulatedRuntime,
 };
 use crate::scheduler::LeadScheduler;
 pub use credentials::EnrolError;

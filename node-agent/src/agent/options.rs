@@ -14,7 +14,7 @@ use codeco_actors::process::{
 };
 use codeco_membership::RingConfig;
 use codeco_placement::lead::MOVES_PER_SECOND;
-use codeco_placement::lease::LeaseConfig;
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::api::{Quantity as _, milli_bandwidth_warning};
 use codeco_protocol::demands::{Level, NodeTraits};
 use codeco_protocol::gossip::HOST_ITEMS_MAX;

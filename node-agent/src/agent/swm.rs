@@ -10,7 +10,6 @@ use codeco_actors::journal::Journal;
 use codeco_actors::process::Member;
 use codeco_actors::supervision::ChildRef;
 use codeco_actors::swm::actor::{Effects, Restore, RestoredCore, WRITER};
-use codeco_placement::decision::Decision;
 use codeco_placement::election::elector::{
     Elector, ElectorConfig, ElectorInput, ElectorNote, ElectorOutput, founding_journal,
 };
@@ -20,6 +19,7 @@ use codeco_placement::facts::{
 };
 use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Maintenance};
+use codeco_placement::ranking::decision::Decision;
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::{ARCH_LABEL, architecture};
 use codeco_protocol::gossip::{Fact, FactKey};

@@ -28,7 +28,8 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, watch};
 use wanted::{DesiredCopies, StartGate};
 
-use crate::runtime::{DesiredServices, NodeCapacity, ReplicaPhase, Runtime, StartError, StopError};
+use crate::replica::{ReplicaPhase, StartError, StopError};
+use crate::runtime::{DesiredServices, NodeCapacity, Runtime};
 use crate::scheduler::LeadScheduler;
 
 /// Delay before retrying a start that failed temporarily, or a stop that was not confirmed.

@@ -18,7 +18,7 @@ use codeco_protocol::token::Token;
 use rustix::fs::OFlags;
 
 use super::logs::STACK_LEN;
-use crate::runtime::supervisor::CONTAINER_COUNT_MAX;
+use crate::replica::supervisor::CONTAINER_COUNT_MAX;
 
 /// Maximum number of bytes read: more than the longest reference with any line ending.
 const READ_MAX: u64 = REFERENCE_BYTES_MAX as u64 + 64;

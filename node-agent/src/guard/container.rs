@@ -14,8 +14,8 @@ use super::init::{Order, Report, exit_of};
 use super::init_socket::InitSocket;
 use super::spawn::SpawnedInit;
 use super::{checkpoint_files, procfs};
-use crate::runtime::Exit;
-use crate::runtime::supervisor::{Signal, Slot};
+use crate::replica::Exit;
+use crate::replica::supervisor::{Signal, Slot};
 
 /// Initial and maximum interval between checks that an exited container has no processes left.
 const CHECK_INTERVAL_MIN: Micros = Micros::from_millis(1);

@@ -7,8 +7,8 @@ use codeco_protocol::workload::Workload;
 use super::options::GuardOptions;
 use super::server::OpenError;
 use super::sources::{Source, Sources};
-use crate::runtime::supervisor::{Signal, Slot, SpawnFailure};
-use crate::runtime::{Exit, RuntimeEvent};
+use crate::replica::supervisor::{Signal, Slot, SpawnFailure};
+use crate::replica::{Exit, RuntimeEvent};
 
 /// A change in a container's state, for the supervisor.
 #[derive(Debug)]

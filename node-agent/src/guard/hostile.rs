@@ -8,7 +8,7 @@ use codeco_protocol::workload::Workload;
 
 use super::codec::{decode, encode};
 use super::messages::{Answer, FromGuard, Request, RequestBody, VERSION};
-use crate::runtime::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
+use crate::replica::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Decodes `bytes` as a stream from an agent and as a stream from a guard, until it ends or is malformed.
 ///

@@ -16,6 +16,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
+use codeco_actors::clock::boot_now;
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::{BootTime, Micros};
 use rustix::event::{PollFd, PollFlags, poll};
@@ -30,7 +31,7 @@ use super::probes::{ProbeVerdict, Probes};
 use super::setup::{self, PreparedContainer, Setup};
 use super::timer::Timer;
 use super::{decode, namespace, procfs, shim};
-use crate::runtime::{Exit, boot_now};
+use crate::replica::Exit;
 
 /// The shim argument that selects init mode.
 pub(super) const ARGUMENT: &str = "--init";

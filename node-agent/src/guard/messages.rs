@@ -6,13 +6,13 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
-use crate::runtime::{RunningReplica, RuntimeEvent, StartError, StopError};
+use crate::replica::{RunningReplica, RuntimeEvent, StartError, StopError};
 
 /// Version of these messages. A guard outlives its agent, so an upgraded agent may meet an older guard.
 pub(crate) const VERSION: u32 = 1;
 
 /// Request id in the hello of an agent that understands
-/// [`Unready`](crate::runtime::RuntimeEventKind::Unready); older agents send 0. [`VERSION`] cannot signal
+/// [`Unready`](crate::replica::RuntimeEventKind::Unready); older agents send 0. [`VERSION`] cannot signal
 /// this, because guards refuse any version but their own.
 pub(crate) const HELLO_KNOWS_UNREADY: u64 = 1;
 

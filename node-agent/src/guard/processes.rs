@@ -19,8 +19,8 @@ use super::scratch::Scratch;
 use super::server::OpenError;
 use super::sources::{Source, Sources};
 use super::{lock, logs, namespace, procfs, spawn};
-use crate::runtime::RuntimeEvent;
-use crate::runtime::supervisor::{Signal, Slot, SpawnFailure};
+use crate::replica::RuntimeEvent;
+use crate::replica::supervisor::{Signal, Slot, SpawnFailure};
 
 /// Time for which a new guard tries to kill the processes of an earlier guard before it gives up.
 const SWEEP_TIME_MAX: Duration = Duration::from_secs(10);

@@ -8,6 +8,7 @@ use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixListener;
 
+use codeco_actors::clock::boot_now;
 use codeco_protocol::units::{BootTime, Micros};
 use rustix::process::setsid;
 
@@ -19,8 +20,7 @@ use super::options::GuardOptions;
 use super::socket;
 use super::sources::{Source, Sources};
 use super::timer::Timer;
-use crate::runtime::boot_now;
-use crate::runtime::supervisor::{Action, Slot, SpawnFailure, Supervisor};
+use crate::replica::supervisor::{Action, Slot, SpawnFailure, Supervisor};
 
 /// Pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Micros = Micros::from_millis(100);

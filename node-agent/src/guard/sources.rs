@@ -4,7 +4,7 @@ use std::os::fd::BorrowedFd;
 
 use rustix::event::{PollFd, PollFlags, poll};
 
-use crate::runtime::supervisor::Slot;
+use crate::replica::supervisor::Slot;
 
 /// An event source.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -23,7 +23,7 @@ use super::init_socket::InitSocket;
 use super::options::GuardOptions;
 use super::setup::Setup;
 use super::{checkpoint_files, encode, namespace};
-use crate::runtime::supervisor::SpawnFailure;
+use crate::replica::supervisor::SpawnFailure;
 
 /// Maximum length of an error message about a manifest.
 const MESSAGE_LEN_MAX: usize = 1_024;

@@ -4,12 +4,9 @@
 //! runs under at most one token at a time, a `fence` replica runs only while the node's lease is valid, and a
 //! replica is reported as stopped only when none of its processes is left.
 
-mod error;
 pub mod kubernetes;
 pub mod process;
 pub mod simulated;
-pub(crate) mod supervisor;
-mod types;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -21,26 +18,23 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
 
-pub use error::{LogsError, StartError, StopError, Unavailable};
+use crate::replica::{LogsError, ReplicaPhase, RunningReplica, StartError, StopError, Unavailable};
+
 pub(crate) use kubernetes::run_of;
 pub use kubernetes::{DesiredServices, GuardPlan, KubernetesError, KubernetesRuntime, NodeCapacity};
 pub use process::{ConnectError, ProcessOptions, ProcessRuntime};
 pub use simulated::{SimulatedOptions, SimulatedRuntime};
-pub use types::{Exit, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Capacity of the queue of runtime events. A runtime that finds the queue full catches up from its state
 /// later, so the latest phase of every replica is reported, but intermediate steps may be skipped.
 pub const EVENT_QUEUE_LEN: usize = 1_024;
-
-/// Maximum number of replicas in a runtime, including ended ones.
-pub const REPLICA_COUNT_MAX: usize = 1_024;
 
 /// Maximum size of a log tail: the capacity of a container's two log files.
 pub const LOG_TAIL_BYTES_MAX: usize = 512 * 1024;
 
 /// Starts, watches and stops replicas.
 ///
-/// Constructors return the runtime together with the receiver of its [`RuntimeEvent`]s. Terminal events
+/// Constructors return the runtime together with the receiver of its [`RuntimeEvent`](crate::replica::RuntimeEvent)s. Terminal events
 /// (`Finished`, `Failed`, `LeaseExpired`, `Stopped`) guarantee that no process of the replica is left.
 #[async_trait]
 pub trait Runtime: Send + Sync {
@@ -126,5 +120,3 @@ pub trait Runtime: Send + Sync {
     /// [`Unavailable`]: the lease may or may not have been extended.
     async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable>;
 }
-
-pub use codeco_actors::clock::boot_now;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codeco_actors::clock::boot_now;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
@@ -14,11 +15,11 @@ use codeco_protocol::workload::Workload;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::supervisor::{Action, Signal, Slot, Supervisor};
-use super::{
-    EVENT_QUEUE_LEN, Exit, LOG_TAIL_BYTES_MAX, LogsError, ReplicaPhase, RunningReplica, Runtime,
-    RuntimeEvent, StartError, StopError, Unavailable, boot_now,
+use crate::replica::supervisor::{Action, Signal, Slot, Supervisor};
+use crate::replica::{
+    Exit, LogsError, ReplicaPhase, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable,
 };
+use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
 
 /// Settings of the simulated runtime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::PathBuf;
 
+use codeco_actors::clock::boot_now;
 use codeco_node_agent::guard::probe_namespaces;
-use codeco_node_agent::runtime::{ProcessRuntime, ReplicaPhase, Runtime, RuntimeEventKind, boot_now};
+use codeco_node_agent::replica::{ReplicaPhase, RuntimeEventKind};
+use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::units::Micros;
 use serde_json::{Value, json};

@@ -5,7 +5,9 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use codeco_node_agent::runtime::{Exit, Runtime, RuntimeEventKind, boot_now};
+use codeco_actors::clock::boot_now;
+use codeco_node_agent::replica::{Exit, RuntimeEventKind};
+use codeco_node_agent::runtime::Runtime;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 use serde_json::{Value, json};

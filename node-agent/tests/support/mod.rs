@@ -10,7 +10,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use codeco_node_agent::guard::replica_label;
-use codeco_node_agent::runtime::{ProcessOptions, ProcessRuntime, RuntimeEvent, RuntimeEventKind};
+use codeco_node_agent::replica::{RuntimeEvent, RuntimeEventKind};
+use codeco_node_agent::runtime::{ProcessOptions, ProcessRuntime};
 use codeco_protocol::ids::{AppName, AppUid, Namespace, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Attempt, Token};

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::super::lease::NodeLease;
 use super::electorate::{Electorate, ElectorateError, Voter};
 use super::voter::Position;
+use crate::rules::lease::NodeLease;
 
 /// The reason the electorate cannot be changed now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]

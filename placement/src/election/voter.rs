@@ -10,7 +10,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::BootTime;
 
-use super::super::lease::LeaseConfig;
+use crate::rules::lease::LeaseConfig;
 
 /// The reason a voter refuses a vote or a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

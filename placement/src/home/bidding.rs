@@ -16,10 +16,10 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{ChannelSpec, PartitionPolicy};
 
 use super::{App, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, Scope, ServiceSpec};
-use crate::decision::{Decision, Level, describe_intents};
-use crate::delay::Delay;
-use crate::feasibility;
-use crate::score::{self, Partner, Ranking, ScoreWeights, Site};
+use crate::ranking::decision::{Decision, Level, describe_intents};
+use crate::ranking::delay::Delay;
+use crate::ranking::score::{Partner, Ranking, ScoreWeights, Site};
+use crate::ranking::{feasibility, score};
 
 /// Maximum retry delay for a replica that no cluster can take.
 const RETRY: Micros = Micros::from_secs(1);

@@ -10,7 +10,7 @@ use codeco_protocol::ids::ClusterName;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Home, HomeNote, HomeOutput};
-use crate::brake::{BRAKE_WINDOW, Brake, BrakeChange, Missing, StepLimiter};
+use crate::rules::brake::{BRAKE_WINDOW, Brake, BrakeChange, Missing, StepLimiter};
 
 /// Time for which enough clusters must be reachable again before the brake releases.
 const SETTLE: Micros = Micros::from_secs(5);

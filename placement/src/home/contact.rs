@@ -10,7 +10,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::{
     App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, OnReconnect, Scope,
 };
-use crate::contact::HomeContact;
+use crate::rules::contact::HomeContact;
 
 /// Allowance assumed for a cluster that has not reported its own yet; covers node leases far longer than the
 /// default.

@@ -43,10 +43,10 @@ use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 
-use super::brake::Missing;
-use super::contact::{ContactMargins, HomeContact};
-use super::decision::Decision;
-use super::mandate::MandateRule;
+use crate::ranking::decision::Decision;
+use crate::rules::brake::Missing;
+use crate::rules::contact::{ContactMargins, HomeContact};
+use crate::rules::mandate::MandateRule;
 use codeco_protocol::api::OnReconnect;
 use mandates::AcceptedReport;
 use unknown_mandates::ReportedMandate;

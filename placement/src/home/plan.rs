@@ -11,9 +11,9 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::bidding::{Bidding, filter_reasons};
 use super::{App, AppSpec, ClusterFacts, Home, HomeMandate, HomeOutput};
-use crate::decision::Decision;
-use crate::feasibility;
-use crate::score::{self, Ranking};
+use crate::ranking::decision::Decision;
+use crate::ranking::score::Ranking;
+use crate::ranking::{feasibility, score};
 
 /// Maximum number of plans in progress.
 pub const PLANS_MAX: usize = 16;

@@ -10,7 +10,7 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
-use crate::attempt::{Placement, Stage};
+use crate::rules::attempt::{Placement, Stage};
 
 impl Lead {
     /// Adopts a reported copy that is missing from this lead's records.

@@ -9,9 +9,9 @@ use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
-use crate::attempt::Stage;
-use crate::brake::{BRAKE_WINDOW, BrakeChange, Missing};
-use crate::score;
+use crate::ranking::score;
+use crate::rules::attempt::Stage;
+use crate::rules::brake::{BRAKE_WINDOW, BrakeChange, Missing};
 
 /// The reason the brake cannot be released. The state is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -12,8 +12,8 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::Lead;
-use crate::attempt::Stage;
 use crate::rules::Rule;
+use crate::rules::attempt::Stage;
 
 impl Lead {
     /// Makes a new lead wait out earlier leases for every `fence` replica, unless a node reports its copy.

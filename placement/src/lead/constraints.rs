@@ -28,8 +28,8 @@ use codeco_protocol::workload::ChannelSpec;
 use super::free_by_node::FreeByNode;
 use super::links::{Links, usage};
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
-use crate::delay::Delay;
-use crate::score::Partner;
+use crate::ranking::delay::Delay;
+use crate::ranking::score::Partner;
 
 /// A replica that needs a node, with its requirements.
 #[derive(Clone, Copy)]

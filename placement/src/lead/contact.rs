@@ -7,7 +7,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
-use crate::attempt::Stage;
+use crate::rules::attempt::Stage;
 
 /// Maximum interval between two contact requests to a home.
 const PAUSE_MAX: Micros = Micros::from_secs(1);

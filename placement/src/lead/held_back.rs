@@ -12,7 +12,7 @@ use codeco_protocol::units::BootTime;
 
 use super::Lead;
 use super::contact::RunPermission;
-use crate::attempt::Stage;
+use crate::rules::attempt::Stage;
 
 impl Lead {
     /// Returns `true` if this lead would still give `order` now.

@@ -6,10 +6,10 @@ use codeco_protocol::token::{Epoch, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros, WallTime};
 
 use super::{LeadRecord, MOVES_PER_SECOND};
-use crate::advice::Advice;
-use crate::brake::Missing;
-use crate::decision::Decision;
-use crate::lease::LeaseConfig;
+use crate::ranking::advice::Advice;
+use crate::ranking::decision::Decision;
+use crate::rules::brake::Missing;
+use crate::rules::lease::LeaseConfig;
 
 /// Settings that do not change while the process lives.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

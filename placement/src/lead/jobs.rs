@@ -12,7 +12,7 @@ use codeco_protocol::units::{BootTime, WallTime};
 
 use super::replace::HomeReport;
 use super::{Cause, Lead, LeadOutput, Mandate};
-use crate::attempt::Stage;
+use crate::rules::attempt::Stage;
 
 /// A finish time further in the future than this means that the clock has been set back since.
 const SKEW_MAX_MS: u64 = 600_000;

@@ -11,8 +11,8 @@ use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::markers::{HoldMarker, LongestLease};
 use super::{Lead, LeadNote, LeadOutput, Mandate};
-use crate::lease::LeaseConfig;
 use crate::rules::Rule;
+use crate::rules::lease::LeaseConfig;
 
 impl Mandate {
     /// Returns `true` if the current and the next copy may run at the same time.

@@ -13,7 +13,7 @@ use super::constraints::copies_of;
 use super::links::usage;
 use super::score_scale::AppDemand;
 use super::{Mandate, is_available};
-use crate::attempt::Stage;
+use crate::rules::attempt::Stage;
 
 /// The mandates of one application.
 type Replicas = BTreeMap<ReplicaId, Mandate>;

@@ -8,8 +8,8 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::contact::RunPermission;
 use super::{Cause, HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, NODES_MAX};
-use crate::attempt::Stage;
-use crate::lease::LeadLease;
+use crate::rules::attempt::Stage;
+use crate::rules::lease::LeadLease;
 
 /// The fields of a node's lease request.
 pub(super) struct LeaseRequest {

@@ -47,12 +47,12 @@ use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
-use super::advice::Advice;
-use super::attempt::Stage;
-use super::brake::{Brake, StepLimiter};
-use super::contact::ClusterContact;
-use super::lease::LeadLease;
-use super::takeover::Takeover;
+use crate::ranking::advice::Advice;
+use crate::rules::attempt::Stage;
+use crate::rules::brake::{Brake, StepLimiter};
+use crate::rules::contact::ClusterContact;
+use crate::rules::lease::LeadLease;
+use crate::rules::takeover::Takeover;
 
 pub use brake::{BrakeError, BrakeState};
 use cause::Cause;

@@ -16,10 +16,10 @@ use super::placing::weighing;
 use super::replace::HomeReport;
 use super::state::{HomeExchange, PlacementHolds, Replacement};
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
-use crate::attempt::Stage;
-use crate::joint_placement::place_jointly;
-use crate::score_scale::ScoreScale;
-use crate::{advice, score};
+use crate::ranking::joint_placement::place_jointly;
+use crate::ranking::score_scale::ScoreScale;
+use crate::ranking::{advice, score};
+use crate::rules::attempt::Stage;
 
 /// Work limit for placing a bid's replicas jointly. Further rounds run only if one round visits at most this
 /// many nodes, mandates and other replicas. That takes some hundredths of a second; a home does not wait long

@@ -20,11 +20,11 @@ use super::free_by_node::FreeByNode;
 use super::preempt::EarmarkedNodes;
 use super::replace::is_available;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
-use crate::advice;
-use crate::attempt::{Placement, Stage};
-use crate::decision::{Decision, Level, describe_intents};
-use crate::score::{self, Ranking, ScoreWeights, Site};
-use crate::score_scale::ScoreScale;
+use crate::ranking::decision::{Decision, Level, describe_intents};
+use crate::ranking::score::{Ranking, ScoreWeights, Site};
+use crate::ranking::score_scale::ScoreScale;
+use crate::ranking::{advice, score};
+use crate::rules::attempt::{Placement, Stage};
 
 /// Time before a replica that fits nowhere is tried again.
 pub(super) const RETRY: Micros = Micros::from_secs(1);

@@ -19,8 +19,9 @@ use codeco_protocol::units::{BootTime, Micros, MilliCpu};
 use super::placing::weighing;
 use super::unmet::UnmetDemand;
 use super::{Cause, Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
-use crate::attempt::Stage;
-use crate::score::{self, Site};
+use crate::ranking::score;
+use crate::ranking::score::Site;
+use crate::rules::attempt::Stage;
 
 /// The time a copy stays marked for preemption. By then the preempting replica has the room, has found
 /// another place, or is requested again.

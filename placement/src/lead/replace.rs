@@ -19,8 +19,8 @@ use super::constraints::NodeRequest;
 use super::placing::RETRY;
 use super::transfer::MOVE_TIMEOUT;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
-use crate::attempt::{Placement, Stage};
-use crate::score;
+use crate::ranking::score;
+use crate::rules::attempt::{Placement, Stage};
 
 /// Maximum number of copies of one service that are moved off draining nodes by overlap at the same time.
 const MOVES_PER_SERVICE_MAX: usize = 1;

@@ -11,7 +11,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Cause, Lead, LeadOutput};
-use crate::attempt::{Placement, Stage};
+use crate::rules::attempt::{Placement, Stage};
 
 impl Lead {
     /// Resends unanswered orders and abandons reservations that have timed out.

@@ -10,9 +10,9 @@ use codeco_protocol::units::Micros;
 use codeco_protocol::workload::ChannelSpec;
 
 use super::{Lead, Mandate, Member};
-use crate::delay::Delay;
-use crate::score::DELAY_REFERENCE;
-use crate::score_scale::{ClusterTotals, ScoreScale};
+use crate::ranking::delay::Delay;
+use crate::ranking::score::DELAY_REFERENCE;
+use crate::ranking::score_scale::{ClusterTotals, ScoreScale};
 
 /// Maximum number of nodes sampled for the mean delay.
 const DELAY_SAMPLE_NODES: usize = 32;

@@ -13,8 +13,8 @@ use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 use super::cause::Cause;
 use super::handover::StoredCheckpoint;
 use super::replace;
-use crate::attempt::{Placement, Stage};
-use crate::lease::LeadLease;
+use crate::rules::attempt::{Placement, Stage};
+use crate::rules::lease::LeadLease;
 
 /// A node, as its lead knows it.
 #[derive(Debug, Clone, PartialEq)]

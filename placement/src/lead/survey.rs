@@ -12,10 +12,10 @@ use codeco_protocol::workload::ChannelSpec;
 use super::constraints::{NodeRequest, Occupant, is_eligible, label};
 use super::placing::weighing;
 use super::{Lead, Mandate, is_available};
-use crate::advice::Outlook;
-use crate::attempt::Stage;
-use crate::delay::Delay;
+use crate::ranking::advice::Outlook;
+use crate::ranking::delay::Delay;
 use crate::rebalance::{Survey, SurveyChannel, SurveyNode, SurveyReplica, SurveyService, UnplacedReplica};
+use crate::rules::attempt::Stage;
 
 impl Lead {
     /// Returns the available nodes and their committed replicas. Resources of copies still being placed count

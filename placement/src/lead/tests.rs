@@ -12,7 +12,7 @@ use codeco_protocol::units::{Bytes, MilliCpu};
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, WorkloadSpec};
 
 use super::*;
-use crate::lease::LeaseConfig;
+use crate::rules::lease::LeaseConfig;
 
 const LEAD: MemberId = MemberId(7);
 const HOME: MemberId = MemberId(9);
@@ -251,7 +251,7 @@ fn lead_offered_a_replica_reserves_commits_and_accepts() {
 fn lead_scores_one_replica_by_the_measure_of_the_search_for_all() {
     let mut play = Harness::with_nodes();
     play.placed(PartitionPolicy::Fence);
-    let all = crate::score_scale::ClusterTotals::from(&play.lead.survey(play.now));
+    let all = crate::ranking::score_scale::ClusterTotals::from(&play.lead.survey(play.now));
     assert_eq!(play.lead.score_scale(std::iter::empty()), all.score_scale());
 }
 

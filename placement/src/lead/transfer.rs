@@ -18,8 +18,8 @@ use super::constraints::NodeRequest;
 use super::placing::weighing;
 use super::replace::{OutgoingCopy, is_available};
 use super::{Cause, Lead, LeadNote, LeadOutput, Mandate};
-use crate::attempt::{Placement, Stage};
-use crate::score;
+use crate::ranking::score;
+use crate::rules::attempt::{Placement, Stage};
 
 /// Maximum number of moves in a plan.
 pub const TRANSFERS_MAX: usize = 1_024;

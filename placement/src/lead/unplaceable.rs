@@ -6,7 +6,7 @@ use codeco_protocol::units::BootTime;
 
 use super::placing::RETRY;
 use super::{Cause, Lead, LeadNote, LeadOutput, Mandate};
-use crate::score::{Candidate, Ranking};
+use crate::ranking::score::{Candidate, Ranking};
 
 /// The inputs to the choice between retrying and handing back.
 #[derive(Debug, Clone, Copy)]

@@ -13,8 +13,8 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord};
-use crate::lease::LeaseConfig;
 use crate::rules::Rule;
+use crate::rules::lease::LeaseConfig;
 
 impl Ledger {
     /// Marks the `fence` copies that have vanished. Other running copies do not rule out a clone: an agent on

@@ -26,8 +26,8 @@ use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Micros, MilliWatts};
 use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
 
-use super::lease::{LeaseConfig, NodeLease};
-use super::slot::Slot;
+use crate::rules::lease::{LeaseConfig, NodeLease};
+use crate::rules::slot::Slot;
 
 pub use record::{LedgerRecord, Maintenance};
 

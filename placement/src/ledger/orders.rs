@@ -8,7 +8,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, Maintenance, SLOTS_MAX};
-use crate::slot::OrderOutcome;
+use crate::rules::slot::OrderOutcome;
 
 /// Lower bound on the lease duration that sets the request interval, so that a very short grant cannot cause
 /// a flood of requests.

@@ -9,8 +9,8 @@ use codeco_protocol::token::Term;
 use codeco_protocol::units::BootTime;
 
 use super::{Entry, Ledger, LedgerConfig, LedgerOutput, LedgerRecord, Maintenance};
-use crate::lease::NodeLease;
-use crate::slot::Slot;
+use crate::rules::lease::NodeLease;
+use crate::rules::slot::Slot;
 
 impl Ledger {
     /// Restores a ledger from its journal. An empty journal starts the incarnation `fresh`. The returned

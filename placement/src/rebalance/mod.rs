@@ -17,8 +17,8 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{Micros, MilliWatts};
 use codeco_solver::{self as solver, Costs, InvalidProblem, Search, check};
 
-use super::advice::Peak;
-use super::score::ScoreWeights;
+use crate::ranking::advice::Peak;
+use crate::ranking::score::ScoreWeights;
 
 pub use terms::Term;
 pub use trigger::{Cause, RebalanceOutcome, RebalanceTrigger};

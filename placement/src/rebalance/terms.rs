@@ -13,8 +13,8 @@ use std::sync::Arc;
 use codeco_solver::{Channel, Costs, Node, Problem, Replica, Resource, Service};
 
 use super::{Survey, SurveyService};
-use crate::score::{APART_WEIGHT, DELAY_REFERENCE, PARTS, weights};
-use crate::score_scale::{ClusterTotals, EXCESS_DELAY_WEIGHT, LOAD_LEVELS, limit_of};
+use crate::ranking::score::{APART_WEIGHT, DELAY_REFERENCE, PARTS, weights};
+use crate::ranking::score_scale::{ClusterTotals, EXCESS_DELAY_WEIGHT, LOAD_LEVELS, limit_of};
 
 /// Cost of one move, as a share of the average cost per replica. A move must gain more than this, which
 /// prevents pointless moves.

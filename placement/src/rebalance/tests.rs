@@ -6,10 +6,10 @@ use codeco_protocol::token::{Attempt, Epoch, MandateId, Term};
 use codeco_protocol::units::{Bytes, MilliCpu};
 
 use super::*;
-use crate::delay::Delay;
-use crate::score::tests::site;
-use crate::score::{Partner, Site, rank_nodes};
-use crate::score_scale::ClusterTotals;
+use crate::ranking::delay::Delay;
+use crate::ranking::score::tests::site;
+use crate::ranking::score::{Partner, Site, rank_nodes};
+use crate::ranking::score_scale::ClusterTotals;
 
 const GIB: u64 = 1 << 30;
 

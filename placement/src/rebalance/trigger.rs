@@ -7,8 +7,8 @@
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Plan, Survey};
-use crate::advice::Peak;
-use crate::score_scale::SAFETY_SHARE;
+use crate::ranking::advice::Peak;
+use crate::ranking::score_scale::SAFETY_SHARE;
 
 /// Initial interval between routine (non-urgent) searches, in checks.
 const ROUTINE_INTERVAL: u32 = 8;

@@ -7,8 +7,8 @@ use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::home::HomeInput;
 use codeco_placement::lead::LeadConfig;
-use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{LedgerConfig, LedgerInput};
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::demands::NodeTraits;
 use codeco_protocol::gossip::{GossipMessage, Probe};
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};

@@ -4,8 +4,8 @@
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;
 use codeco_placement::lead::LeadConfig;
-use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::LedgerRecord;
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::Workload;
 

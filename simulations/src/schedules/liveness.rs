@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use codeco_placement::attempt::Stage;
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::{App, ServiceSpec};
+use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::token::Token;

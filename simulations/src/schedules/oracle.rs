@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::attempt::Stage;
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::HomeRecord;
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::LedgerRecord;
+use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{AppUid, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{ControlMessage, RunPhase};

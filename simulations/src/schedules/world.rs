@@ -6,8 +6,8 @@ use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::home::{ClusterFacts, HomeConfig, HomeInput};
 use codeco_placement::lead::{Lead, LeadConfig};
-use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{LedgerConfig, LedgerInput, RuntimeFact};
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::demands::NodeTraits;
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::{Addressee, ControlMessage};

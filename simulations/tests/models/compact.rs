@@ -1,10 +1,10 @@
 //! Compact encodings of the production rules' state. Each is unpacked before a step and packed after it; no
 //! decision is made here.
 
-use codeco_placement::attempt::Stage;
-use codeco_placement::mandate::MandateRule;
-use codeco_placement::slot::Slot;
-use codeco_placement::takeover::Takeover;
+use codeco_placement::rules::attempt::Stage;
+use codeco_placement::rules::mandate::MandateRule;
+use codeco_placement::rules::slot::Slot;
+use codeco_placement::rules::takeover::Takeover;
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::token::Term;
 

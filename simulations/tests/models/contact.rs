@@ -5,7 +5,7 @@
 //! successor may do so only after the home has answered the successor itself. The last lease of a dead lead
 //! runs to its end.
 
-use codeco_placement::contact::{ClusterContact, ContactMargins, HomeContact};
+use codeco_placement::rules::contact::{ClusterContact, ContactMargins, HomeContact};
 use codeco_protocol::units::{BootTime, Micros};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 

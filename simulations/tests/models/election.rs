@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use codeco_placement::election::electorate::{Electorate, Voter, VoterRole};
 use codeco_placement::election::quorum::QuorumTracker;
 use codeco_placement::election::voter::{Position, VoterState};
-use codeco_placement::lease::LeaseConfig;
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::ids::{Incarnation, MemberId};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};

@@ -5,7 +5,7 @@
 //! lease has surely ended by the lead's own clock. The node's workload is killed as late as allowed: one
 //! margin after the lease ends on the node's clock, which runs as slowly as allowed.
 
-use codeco_placement::lease::{LeadLease, LeaseConfig, NodeLease};
+use codeco_placement::rules::lease::{LeadLease, LeaseConfig, NodeLease};
 use codeco_protocol::units::{BootTime, Micros};
 use stateright::{Model, Property};
 

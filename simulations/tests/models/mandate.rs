@@ -4,7 +4,7 @@
 //! offers mandate 2 to cluster B, which runs the replica at once. A has two nodes, and one may lose its disk.
 //! The end of a lease is a single event here («waited out»); its timing is checked in [`crate::lease`].
 
-use codeco_placement::slot::OrderOutcome;
+use codeco_placement::rules::slot::OrderOutcome;
 use codeco_protocol::messages::HeldPhase;
 use stateright::{Model, Property};
 

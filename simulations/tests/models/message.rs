@@ -1,6 +1,6 @@
 //! The messages of the mandate model, compact enough to store millions of states.
 
-use codeco_placement::attempt::Placement;
+use codeco_placement::rules::attempt::Placement;
 use codeco_protocol::ids::{Incarnation, MemberId};
 use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
 

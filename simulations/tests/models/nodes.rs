@@ -1,6 +1,6 @@
 //! The nodes of the mandate model: the production slot rule, surrounded by terms, incarnations and leases.
 
-use codeco_placement::slot::{OrderOutcome, Slot};
+use codeco_placement::rules::slot::{OrderOutcome, Slot};
 use codeco_protocol::messages::HeldPhase;
 
 use crate::compact::{PackedSlot, PackedStage, PackedTakeover, with_term};

@@ -1,7 +1,7 @@
 //! The state of the mandate model, and the actions of the home and the leads: the production rules,
 //! surrounded by the duties that they rely on. Nodes are in [`crate::nodes`].
 
-use codeco_placement::attempt::Stage;
+use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::messages::HeldPhase;
 
 use crate::compact::{PackedMandate, PackedSlot, PackedStage, PackedTakeover};

@@ -1,6 +1,6 @@
 //! Describes a counterexample in words, with one numbered sentence per step.
 
-use codeco_placement::slot::OrderOutcome;
+use codeco_placement::rules::slot::OrderOutcome;
 
 use crate::mandate::{Action, Mandates, Weakness};
 use crate::message::{Message, Order, PackedToken};

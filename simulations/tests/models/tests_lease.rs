@@ -1,7 +1,7 @@
 //! Tests of the lease model. A lease ends before it counts as waited out; each weakened rule gives two
 //! copies.
 
-use codeco_placement::lease::LeaseConfig;
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::units::Micros;
 use stateright::{Checker, HasDiscoveries, Model};
 

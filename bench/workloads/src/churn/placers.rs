@@ -1,10 +1,10 @@
 //! The placers under comparison: CODECO, placing as a lead does, and the policies of other schedulers.
 
-use codeco_placement::advice::Outlook;
-use codeco_placement::delay::Delay;
-use codeco_placement::joint_placement::place_jointly;
+use codeco_placement::ranking::advice::Outlook;
+use codeco_placement::ranking::delay::Delay;
+use codeco_placement::ranking::joint_placement::place_jointly;
+use codeco_placement::ranking::score::{Partner, Site, rank_nodes};
 use codeco_placement::rebalance::plan;
-use codeco_placement::score::{Partner, Site, rank_nodes};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{Micros, MilliWatts};
 

@@ -3,8 +3,8 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_placement::ranking::score_scale::{ClusterTotals, ScoreScale};
 use codeco_placement::rebalance::{Survey, SurveyChannel, SurveyNode, SurveyReplica, SurveyService};
-use codeco_placement::score_scale::{ClusterTotals, ScoreScale};
 use codeco_protocol::ids::{AppUid, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};

@@ -5,7 +5,7 @@ use codeco_placement::election::elector::{
 };
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::lead::LeadConfig;
-use codeco_placement::lease::LeaseConfig;
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::units::BootTime;
 
 use crate::samples;

@@ -1,7 +1,7 @@
 //! Fuzz targets for a node's ledger.
 
-use codeco_placement::lease::LeaseConfig;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, LedgerRecord, SLOTS_MAX};
+use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::units::BootTime;
 
 use crate::samples;

@@ -9,7 +9,7 @@ use codeco_protocol::api::EventType;
 use tokio::sync::mpsc;
 
 use super::Workloads;
-use crate::runtime::{RuntimeEvent, RuntimeEventKind};
+use crate::replica::{RuntimeEvent, RuntimeEventKind};
 
 impl Workloads {
     /// Forwards runtime events until the channel closes.

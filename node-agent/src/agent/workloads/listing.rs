@@ -1,5 +1,6 @@
 //! The ledger's startup inputs: the running copies, and those that ended while no agent was running.
 
+use codeco_actors::clock::boot_now;
 use codeco_placement::ledger::{Entry, Ledger, LedgerInput, RuntimeFact};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
@@ -9,7 +10,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::Workloads;
-use crate::runtime::{ReplicaPhase, RunningReplica, boot_now};
+use crate::replica::{ReplicaPhase, RunningReplica};
 
 impl Workloads {
     /// Returns the ledger's startup inputs: the runtime's copies and their states.

@@ -3,7 +3,7 @@
 
 use codeco_protocol::units::{BootTime, Micros};
 
-use crate::runtime::{Exit, RuntimeEventKind};
+use crate::replica::{Exit, RuntimeEventKind};
 
 /// After a run shorter than this, the next probation is extended by that run's length.
 const SHORT_RUN: Micros = Micros::from_secs(10);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::units::Micros;
 
-use crate::runtime::supervisor::Slot;
+use crate::replica::supervisor::Slot;
 
 /// Scan interval while a pod is being stopped. It bounds the time for which the pod can run unnoticed.
 const SCAN_INTERVAL_STOPPING: Micros = Micros::from_millis(50);

@@ -31,6 +31,7 @@ use std::io::{self, Read as _};
 use std::os::fd::AsFd as _;
 use std::sync::mpsc::{Sender, TryRecvError};
 
+use codeco_actors::clock::boot_now;
 use codeco_protocol::api::ENV_FENCING_TOKEN;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
@@ -45,8 +46,8 @@ use super::procfs;
 use super::server::OpenError;
 use super::sources::{Source, Sources};
 use super::spawn::{ENV_REPLICA, replica_label};
-use crate::runtime::supervisor::{Signal, Slot, SpawnFailure};
-use crate::runtime::{Exit, RuntimeEvent, RuntimeEventKind, boot_now};
+use crate::replica::supervisor::{Signal, Slot, SpawnFailure};
+use crate::replica::{Exit, RuntimeEvent, RuntimeEventKind};
 
 /// Label of pods that must run at most once. Its value is the name of their node.
 pub(crate) const LABEL: &str = "codeco.he-codeco.eu/fence";

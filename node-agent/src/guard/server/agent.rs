@@ -15,8 +15,8 @@ use crate::guard::connection::{Connection, ConnectionError};
 use crate::guard::messages::{Answer, FromGuard, HELLO_KNOWS_UNREADY, Request, RequestBody, VERSION};
 use crate::guard::socket::peer_is_trusted;
 use crate::guard::sources::{Source, Sources};
-use crate::runtime::supervisor::Supervisor;
-use crate::runtime::{RuntimeEvent, RuntimeEventKind, StartError, Unavailable};
+use crate::replica::supervisor::Supervisor;
+use crate::replica::{RuntimeEvent, RuntimeEventKind, StartError, Unavailable};
 
 /// Maximum encoded size of a workload, so that its description fits in one message.
 const WORKLOAD_LEN_MAX: usize = FRAME_LEN_MAX / 2;

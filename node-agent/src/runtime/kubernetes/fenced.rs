@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use codeco_actors::clock::boot_now;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
@@ -20,11 +21,11 @@ use tokio::sync::mpsc;
 
 use super::pod_watch::State;
 use super::{Shared, pods};
-use crate::runtime::supervisor::BackOff;
-use crate::runtime::{
-    ProcessOptions, ProcessRuntime, ReplicaPhase, RunningReplica, Runtime as _, RuntimeEvent,
-    RuntimeEventKind, StartError, StopError, Unavailable, boot_now,
+use crate::replica::supervisor::BackOff;
+use crate::replica::{
+    ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind, StartError, StopError, Unavailable,
 };
+use crate::runtime::{ProcessOptions, ProcessRuntime, Runtime as _};
 
 /// Delay before retrying a failed pod deletion.
 const RETRY: Duration = Duration::from_secs(2);

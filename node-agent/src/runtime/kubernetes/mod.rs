@@ -41,10 +41,8 @@ use kube::api::{Api, DeleteParams, ListParams, LogParams, Patch, PatchParams, Po
 use kube::{Client, ResourceExt as _};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use super::{
-    EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, LogsError, RunningReplica, Runtime, RuntimeEvent, StartError,
-    StopError, Unavailable,
-};
+use crate::replica::{LogsError, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable};
+use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
 use pod_watch::{PodRun, State};
 
 pub use names::DesiredServices;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use codeco_actors::clock::boot_now;
 use codeco_actors::kubernetes::WatchBackoff;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
@@ -21,9 +22,7 @@ use tokio::sync::oneshot;
 
 use super::fenced::{GuardedReplicas, guarded_pod_name, is_fenced};
 use super::{Shared, node, pods};
-use crate::runtime::{
-    REPLICA_COUNT_MAX, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind, boot_now,
-};
+use crate::replica::{REPLICA_COUNT_MAX, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Maximum back-off for re-establishing a watch. The agents of all nodes retry at the same time.
 const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(8);

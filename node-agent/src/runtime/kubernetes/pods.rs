@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::guard::pods::LABEL as FENCE_LABEL;
 use crate::guard::{ENV_REPLICA, replica_label};
-use crate::runtime::{Exit, ReplicaPhase};
+use crate::replica::{Exit, ReplicaPhase};
 
 /// The field manager, and the value of the managed-by label.
 pub(super) const MANAGER: &str = "codeco";

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 
-use crate::runtime::Exit;
+use crate::replica::Exit;
 
 /// Waiting reasons that occur in every normal start (`convertToAPIContainerStatuses` in
 /// pkg/kubelet/kubelet_pods.go).

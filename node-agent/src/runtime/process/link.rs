@@ -13,7 +13,7 @@ use super::ProcessOptions;
 use super::launch::{self, GuardConnection};
 use super::reconcile::ReportedPhases;
 use crate::guard::messages::{Answer, FromGuard, Request, RequestBody};
-use crate::runtime::{REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent};
+use crate::replica::{REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent};
 
 /// Minimum and maximum delay between reconnection attempts.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);

@@ -20,12 +20,12 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{
-    EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, LogsError, REPLICA_COUNT_MAX, RunningReplica, Runtime, RuntimeEvent,
-    StartError, StopError, Unavailable,
-};
 use crate::guard::messages::{Answer, RequestBody};
 use crate::guard::{HOSTS_FOLDER, checkpoint_files, enter, limits, logs};
+use crate::replica::{
+    LogsError, REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable,
+};
+use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
 pub use launch::ConnectError;
 use link::{Command, Link, Response};
 pub use shutdown::stop_guard;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 
-use crate::runtime::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
+use crate::replica::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// The token and phase of each replica, as last reported to the agent.
 #[derive(Debug, Default)]

@@ -16,7 +16,7 @@ use super::record::{ElectionRecord, Entry};
 use super::replication::FollowerProgress;
 use super::{Elector, ElectorNote, ElectorOutput, RaftRole};
 use crate::lead::{Lead, LeadInput, LeadOutput};
-use crate::lease::LeaseConfig;
+use crate::rules::lease::LeaseConfig;
 
 /// Number of this term's records kept for lagging voters. A voter that lags further gets a snapshot.
 const LOG_MAX: usize = 1_024;

@@ -25,10 +25,10 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::electorate::{Electorate, Voter, VoterRole};
 use super::voter::VoterState;
-use crate::advice::Advice;
 use crate::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
-use crate::lease::LeaseConfig;
+use crate::ranking::advice::Advice;
 use crate::rules::Rule;
+use crate::rules::lease::LeaseConfig;
 
 use backoff::ElectionBackoff;
 use campaign::PreVote;

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use codeco_placement::attempt::Stage;
-use codeco_placement::brake::Missing;
 use codeco_placement::lead::{Lead, Mandate};
+use codeco_placement::rules::attempt::Stage;
+use codeco_placement::rules::brake::Missing;
 use codeco_protocol::ids::{MemberId, NodeName, ReplicaId};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};

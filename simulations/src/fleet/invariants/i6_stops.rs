@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::attempt::Stage;
 use codeco_placement::election::elector::{ElectionRecord, Entry};
 use codeco_placement::home::HomeRecord;
 use codeco_placement::lead::{Lead, LeadRecord};
 use codeco_placement::ledger::LedgerRecord;
+use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::ids::{AppUid, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{MandateId, Token};

@@ -19,7 +19,7 @@ pub enum Rule {
     PolicyOfTheCopyCounts,
     /// `lead/names.rs`: a cluster runs only one replica of a given name.
     NameHasOneCopy,
-    /// `home/names.rs`: of two applications with the same name, the later one is deleted.
+    /// `home/name_conflicts.rs`: of two applications with the same name, the later one is deleted.
     LaterHomeGivesWay,
     /// `home/inquiry.rs`: a home that starts asks its keepers first.
     HomeAsksKeepers,

@@ -10,7 +10,7 @@ use codeco_protocol::messages::Profile;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::BootTime;
 
-use super::score::{Candidate, Part, SAFETY_SHARE, Site};
+use crate::ranking::score::{Candidate, Part, SAFETY_SHARE, Site};
 
 /// Name of this part in a score.
 pub const PART: &str = "advice";
@@ -74,7 +74,7 @@ fn weight(profile: Profile) -> f64 {
 }
 
 /// Adds the part to every candidate that passed the filters. `candidates` are in the order of `sites`.
-pub(super) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resources, profile: Profile) {
+pub(crate) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resources, profile: Profile) {
     let asked = |site: &Site| site.outlook != Outlook::Off;
     if !sites.iter().any(asked) {
         return;
@@ -150,10 +150,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::score::rank;
+    use crate::ranking::score::rank;
 
     fn site(name: &str, free: u64, outlook: Outlook) -> Site {
-        Site { outlook, ..crate::score::tests::site(name, free) }
+        Site { outlook, ..crate::ranking::score::tests::site(name, free) }
     }
 
     fn peak(cpu: f64) -> Outlook {

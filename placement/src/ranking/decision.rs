@@ -7,7 +7,7 @@ use codeco_protocol::messages::{AppContext, Profile, watts};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 
-use super::score::{APART_WEIGHT, Ranking};
+use crate::ranking::score::{APART_WEIGHT, Ranking};
 
 /// The level at which a decision was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -2,7 +2,7 @@
 //!
 //! Each part is normalised by a typical value, so that parts with different units can be added. For nodes
 //! ([`rank_nodes`]) that value is the contribution of an average replica of the cluster, which makes a total
-//! equal to the increase in the cluster's objective ([`score_scale`](super::usual)). For clusters ([`rank`])
+//! equal to the increase in the cluster's objective ([`score_scale`](crate::ranking::score_scale)). For clusters ([`rank`])
 //! it is the mean over the feasible candidates.
 //!
 //! An unknown input never counts as zero: it takes the worst value known among the candidates, and the part
@@ -16,11 +16,12 @@ use codeco_protocol::messages::{FilterReason, Profile};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Micros, MilliWatts};
 
-use super::advice::{self, Outlook};
-use super::feasibility::shortages;
-pub use super::score_scale::SAFETY_SHARE;
-use super::score_scale::{ScoreScale, delay_in_limits};
-use crate::delay::Delay;
+use crate::ranking::advice;
+use crate::ranking::advice::Outlook;
+use crate::ranking::delay::Delay;
+use crate::ranking::feasibility::shortages;
+pub use crate::ranking::score_scale::SAFETY_SHARE;
+use crate::ranking::score_scale::{ScoreScale, delay_in_limits};
 
 /// The delay limit assumed in the score for a channel that states none.
 pub const DELAY_REFERENCE: Micros = Micros::from_millis(100);
@@ -61,13 +62,13 @@ pub struct Site {
 impl Site {
     /// Returns the sum of the one-way delays to the replica's channel partners, each as a share of its limit.
     /// Delay above a limit weighs more.
-    pub(super) fn distance(&self) -> Option<f64> {
+    pub(crate) fn distance(&self) -> Option<f64> {
         let each = |partner: &Partner| Some(delay_in_limits(partner.delay?.one_way, partner.limit));
         self.partners.iter().try_fold(0.0, |sum, partner| Some(sum + each(partner)?))
     }
 
     #[allow(clippy::cast_precision_loss)]
-    pub(super) fn price(&self) -> Option<f64> {
+    pub(crate) fn price(&self) -> Option<f64> {
         self.cost.map(|cost| cost as f64)
     }
 }
@@ -104,7 +105,7 @@ impl From<Profile> for ScoreWeights {
 
 impl ScoreWeights {
     /// Weights of [`PARTS`], in that order.
-    pub(super) fn weights(self) -> [f64; N] {
+    pub(crate) fn weights(self) -> [f64; N] {
         let mut weights = weights(self.profile);
         if self.apart {
             weights[2] = weights[2].max(APART_WEIGHT);
@@ -183,9 +184,9 @@ impl Ranking {
 pub const APART_WEIGHT: f64 = 10.0;
 
 /// Number of parts.
-pub(super) const N: usize = PARTS.len();
+pub(crate) const N: usize = PARTS.len();
 /// Names and units of the parts of a cluster's score.
-pub(super) const PARTS: [(&str, &str); 7] = [
+pub(crate) const PARTS: [(&str, &str); 7] = [
     ("load", "share"),
     ("balance", "share"),
     ("spread", "copies"),
@@ -205,7 +206,7 @@ const NODE_PARTS: [(&str, &str); N] = {
 };
 
 /// Weights of [`PARTS`], in that order.
-pub(super) fn weights(profile: Profile) -> [f64; N] {
+pub(crate) fn weights(profile: Profile) -> [f64; N] {
     match profile {
         Profile::Balanced => [1.0, 0.5, 1.0, 1.0, 0.5, 1.0, 0.25],
         Profile::Greenness => [0.5, 0.25, 0.5, 0.5, 3.0, 1.0, 0.25],
@@ -397,4 +398,4 @@ fn score(
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;

@@ -1,7 +1,7 @@
 //! One replica on one node: the rule that decides whether an order is obeyed.
 //!
 //! This is all of a node's authority. It is kept free of resources, leases and runtimes so that the model
-//! checker can search it exhaustively (`simulations/tests/`). [`super::ledger`] adds the rest.
+//! checker can search it exhaustively (`simulations/tests/`). [`crate::ledger`] adds the rest.
 //!
 //! An order has three possible answers: *done*; `Closed` («I do not run it and never will», persisted); and
 //! `Stale` («your term is old, step down», which proves nothing about the replica). Keeping the last two

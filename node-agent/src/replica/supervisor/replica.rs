@@ -5,7 +5,7 @@ use codeco_protocol::workload::{RestartPolicy, Workload};
 
 use super::back_off::BackOff;
 use super::{Action, Signal, Slot, SpawnFailure, is_fenced};
-use crate::runtime::{Exit, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
+use crate::replica::{Exit, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Number of consecutive starts that may fail because the node lacks something (about 13 s of back-off). The
 /// replica is then rejected, so that another node can try.

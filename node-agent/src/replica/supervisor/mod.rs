@@ -107,7 +107,7 @@ impl Supervisor {
         self.replicas.values().any(|replica| !replica.is_over())
     }
 
-    /// See [`super::Runtime::start`].
+    /// See [`crate::runtime::Runtime::start`].
     pub(crate) fn handle_start(
         &mut self,
         now: BootTime,
@@ -148,7 +148,7 @@ impl Supervisor {
         self.replicas.insert(workload.replica.clone(), Replica::start(now, workload, out));
     }
 
-    /// See [`super::Runtime::stop`]. `waiter` comes back in [`Action::StopProven`].
+    /// See [`crate::runtime::Runtime::stop`]. `waiter` comes back in [`Action::StopProven`].
     pub(crate) fn handle_stop(
         &mut self,
         now: BootTime,
@@ -189,7 +189,7 @@ impl Supervisor {
         }
     }
 
-    /// See [`super::Runtime::extend_lease`].
+    /// See [`crate::runtime::Runtime::extend_lease`].
     pub(crate) fn handle_lease(&mut self, until: BootTime) {
         self.lease_until = self.lease_until.max(until);
     }

@@ -45,7 +45,7 @@ fn ranking_prefers_the_emptier_site_and_its_parts_add_up() {
 
 #[test]
 fn ranking_of_nodes_adds_up_and_looks_ahead() {
-    let mut sums = crate::score_scale::ClusterTotals::default();
+    let mut sums = crate::ranking::score_scale::ClusterTotals::default();
     sums.add_node(&site("", 0).capacity, None, None);
     sums.add_service(2.0, 200.0);
     let sites = [site("wide", 1_000), site("half", 600), site("full", 150)];

@@ -7,7 +7,7 @@ use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{ContainerSpec, RestartPolicy, WorkloadSpec};
 
 use super::*;
-use crate::runtime::{ReplicaPhase, RuntimeEventKind};
+use crate::replica::{ReplicaPhase, RuntimeEventKind};
 
 const T0: BootTime = BootTime(1_000_000);
 const GRACE: Micros = Micros::from_secs(5);

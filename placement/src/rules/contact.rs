@@ -3,7 +3,7 @@
 //!
 //! The cluster counts from when it sent its last answered request; the home counts from when it last
 //! answered. So the cluster's timer always expires first, regardless of network delays, as with node leases
-//! ([`super::lease`]). The home also waits for the time the cluster may need to stop the replica: the lease
+//! ([`crate::rules::lease`]). The home also waits for the time the cluster may need to stop the replica: the lease
 //! its nodes may still hold if a lead dies in between, plus the replica's own shutdown time.
 
 use std::collections::VecDeque;

@@ -8,14 +8,14 @@
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Micros, MilliWatts};
 
-use super::score::{DELAY_REFERENCE, N, Site};
+use crate::ranking::score::{DELAY_REFERENCE, N, Site};
 
 /// Share of a resource above which load counts four times more.
 pub const SAFETY_SHARE: f64 = 0.8;
 /// Load thresholds, as shares of a node, each with the weight of the load above it.
-pub(super) const LOAD_LEVELS: [(f64, f64); 2] = [(0.5, 1.0), (SAFETY_SHARE, 4.0)];
+pub(crate) const LOAD_LEVELS: [(f64, f64); 2] = [(0.5, 1.0), (SAFETY_SHARE, 4.0)];
 /// Extra weight of the delay above a channel's limit.
-pub(super) const EXCESS_DELAY_WEIGHT: f64 = 4.0;
+pub(crate) const EXCESS_DELAY_WEIGHT: f64 = 4.0;
 /// The unit of the load term: this share of the total demand, lying above [`LOAD_LEVELS`].
 const LOAD_UNIT_SHARE: f64 = 0.25;
 /// Lower bound on a term's divisor, as a share of the number of replicas or channels.
@@ -94,32 +94,32 @@ impl ClusterTotals {
     }
 
     /// The unit of the load term, in millicores above [`LOAD_LEVELS`].
-    pub(super) fn load(&self) -> f64 {
+    pub(crate) fn load(&self) -> f64 {
         self.demand * LOAD_UNIT_SHARE
     }
 
     /// The conversion factor from bytes of memory to millicores.
-    pub(super) fn memory(&self) -> f64 {
+    pub(crate) fn memory(&self) -> f64 {
         self.cores / self.memory.max(1.0)
     }
 
     /// The unit of the spread term, in pairs of copies on the same node.
-    pub(super) fn spread(&self) -> f64 {
+    pub(crate) fn spread(&self) -> f64 {
         (self.pairs / self.nodes.max(1.0)).max(self.replicas.max(1.0) * DIVISOR_FLOOR)
     }
 
     /// The unit of the delay term, in multiples of the delay limits.
-    pub(super) fn delay(&self) -> f64 {
+    pub(crate) fn delay(&self) -> f64 {
         self.limits.max(self.channels.max(1.0) * DIVISOR_FLOOR)
     }
 
     /// The unit of the power term, in mW.
-    pub(super) fn power(&self) -> f64 {
+    pub(crate) fn power(&self) -> f64 {
         self.idle + self.demand * self.draw / self.nodes.max(1.0)
     }
 
     /// The unit of the price term, in millicores times the price of a core.
-    pub(super) fn price(&self) -> f64 {
+    pub(crate) fn price(&self) -> f64 {
         self.demand * self.price / self.nodes.max(1.0)
     }
 
@@ -152,13 +152,13 @@ pub struct ScoreScale {
     /// The conversion factor from bytes of memory to millicores.
     memory: f64,
     /// The values, in the order and units of the score parts.
-    pub(super) parts: [f64; N],
+    pub(crate) parts: [f64; N],
 }
 
 impl ScoreScale {
     /// Returns the increase of each term if a replica were placed on `site`, in the order of the parts. A
     /// value is `None` if its input is unknown.
-    pub(super) fn raw(&self, site: &Site, wanted: &Resources) -> [Option<f64>; N] {
+    pub(crate) fn raw(&self, site: &Site, wanted: &Resources) -> [Option<f64>; N] {
         let of = |all: f64, free: f64, add: f64| (all.max(1.0), (all - free).max(0.0), add);
         let cpu =
             of(site.capacity.cpu.as_f64(), site.free.cpu.as_f64(), wanted.cpu.as_f64().max(CPU_REQUEST_MIN));
@@ -194,12 +194,12 @@ fn weighted_load(share: f64, swing: f64) -> f64 {
 }
 
 /// Returns the weighted delay of a channel, in multiples of its limit.
-pub(super) fn delay_in_limits(delay: Micros, limit: Option<Micros>) -> f64 {
+pub(crate) fn delay_in_limits(delay: Micros, limit: Option<Micros>) -> f64 {
     let all = delay.as_f64() / limit_of(limit);
     if limit.is_some() { all + EXCESS_DELAY_WEIGHT * (all - 1.0).max(0.0) } else { all }
 }
 
 /// Returns a channel's delay limit in microseconds, or the reference delay if it has none.
-pub(super) fn limit_of(limit: Option<Micros>) -> f64 {
+pub(crate) fn limit_of(limit: Option<Micros>) -> f64 {
     limit.unwrap_or(DELAY_REFERENCE).as_f64().max(1.0)
 }

@@ -1,0 +1,9 @@
+//! Ranking of nodes and clusters for a replica: filters, scores, and the record of each decision.
+
+pub mod advice;
+pub mod decision;
+pub mod delay;
+pub mod feasibility;
+pub mod joint_placement;
+pub mod score;
+pub mod score_scale;
