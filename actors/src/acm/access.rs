@@ -20,7 +20,7 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Publishes the address of this member's API.
 pub fn publish_api_address(member: &Member, address: SocketAddr) {
-    member.commons.publish_fact(&FactKey::Api, Fact::Api(address));
+    member.shared_state.publish_fact(&FactKey::Api, Fact::Api(address));
 }
 
 /// Returns the hub's actor that publishes the hashes of its tokens whenever they change.
@@ -32,7 +32,7 @@ pub fn tokens_child(
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
     periodic_child("tokens", policy, POLL_INTERVAL, move || {
-        member.commons.publish_fact(&FactKey::ApiTokens, Fact::ApiTokens(tokens.facts()));
+        member.shared_state.publish_fact(&FactKey::ApiTokens, Fact::ApiTokens(tokens.facts()));
         async { Ok(()) }.boxed()
     })
 }
@@ -47,24 +47,31 @@ pub fn token_sync_child(
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
     let pace = IntervalBounds { min: POLL_INTERVAL, max: IDLE_POLL_INTERVAL };
     let kept = Arc::new(Mutex::new(Vec::new()));
-    change_driven_child("tokens", policy, pace, vec![member.commons.subscribe_fleet_changes()], move || {
-        let published: Vec<(MemberId, Vec<_>)> = member.commons.with_views(|views| {
-            let hubs = views.iter().filter_map(|view| Some((view.identity.id, view.api_tokens()?.to_vec())));
-            hubs.collect()
-        });
-        let (tokens, kept) = (Arc::clone(&tokens), Arc::clone(&kept));
-        async move {
-            if *kept.lock().unwrap_or_else(PoisonError::into_inner) == published {
-                return Ok(());
-            }
-            let received = published.clone();
-            let write = tokio::task::spawn_blocking(move || {
-                received.iter().try_for_each(|(hub, facts)| tokens.set_hub_tokens(*hub, facts))
+    change_driven_child(
+        "tokens",
+        policy,
+        pace,
+        vec![member.shared_state.subscribe_fleet_changes()],
+        move || {
+            let published: Vec<(MemberId, Vec<_>)> = member.shared_state.with_views(|views| {
+                let hubs =
+                    views.iter().filter_map(|view| Some((view.identity.id, view.api_tokens()?.to_vec())));
+                hubs.collect()
             });
-            write.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-            *kept.lock().unwrap_or_else(PoisonError::into_inner) = published;
-            Ok(())
-        }
-        .boxed()
-    })
+            let (tokens, kept) = (Arc::clone(&tokens), Arc::clone(&kept));
+            async move {
+                if *kept.lock().unwrap_or_else(PoisonError::into_inner) == published {
+                    return Ok(());
+                }
+                let received = published.clone();
+                let write = tokio::task::spawn_blocking(move || {
+                    received.iter().try_for_each(|(hub, facts)| tokens.set_hub_tokens(*hub, facts))
+                });
+                write.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+                *kept.lock().unwrap_or_else(PoisonError::into_inner) = published;
+                Ok(())
+            }
+            .boxed()
+        },
+    )
 }

@@ -36,49 +36,50 @@ impl PeerConnectivity for SharedState {
 
 /// Sends the home the current clusters, keepers and other members. A restarting home gets them on the next
 /// call.
-pub fn update_home(commons: &SharedState, home: &HomeRef) {
+pub fn update_home(shared_state: &SharedState, home: &HomeRef) {
     let known = [
-        HomeInput::Clusters(cluster_facts(commons, boot_now())),
-        HomeInput::Keepers(keepers(commons)),
-        HomeInput::Peers(others(commons)),
+        HomeInput::Clusters(cluster_facts(shared_state, boot_now())),
+        HomeInput::Keepers(keepers(shared_state)),
+        HomeInput::Peers(others(shared_state)),
     ];
-    let nodes = commons.home_wants_nodes.load(Ordering::Relaxed).then(|| HomeInput::Nodes(nodes(commons)));
+    let nodes =
+        shared_state.home_wants_nodes.load(Ordering::Relaxed).then(|| HomeInput::Nodes(nodes(shared_state)));
     for input in known.into_iter().chain(nodes) {
         let _ = home.try_send(CoreMessage::Input(input));
     }
 }
 
 /// Returns the nodes that are alive, with the facts that they report.
-pub(super) fn nodes(commons: &SharedState) -> Vec<ReportedNode> {
-    let own = commons.own_view(boot_now());
+pub(super) fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
+    let own = shared_state.own_view(boot_now());
     let seen = |view: &View| {
         let (cluster, facts) = (view.identity.cluster()?.clone(), view.member()?.node.as_ref()?);
         Some(ReportedNode { cluster, id: view.identity.id, facts: facts.clone() })
     };
     let is_alive = |view: &&View| {
-        matches!(commons.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
+        matches!(shared_state.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
     };
-    commons.with_views(|views| views.iter().filter(is_alive).chain([&own]).filter_map(seen).collect())
+    shared_state.with_views(|views| views.iter().filter(is_alive).chain([&own]).filter_map(seen).collect())
 }
 
 /// Returns the clusters known to this process, sorted by name.
 #[must_use]
-pub fn cluster_facts(commons: &SharedState, now: BootTime) -> Vec<ClusterFacts> {
-    let own = commons.own_view(now);
-    commons.with_views(|views| clusters_of(views, &own, commons, now))
+pub fn cluster_facts(shared_state: &SharedState, now: BootTime) -> Vec<ClusterFacts> {
+    let own = shared_state.own_view(now);
+    shared_state.with_views(|views| clusters_of(views, &own, shared_state, now))
 }
 
 /// Returns the members that could store backups now. Members outside this member's cluster come first.
 #[must_use]
-pub fn keepers(commons: &SharedState) -> Vec<MemberId> {
-    let links = commons.links();
+pub fn keepers(shared_state: &SharedState) -> Vec<MemberId> {
+    let links = shared_state.links();
     let reached = links.values().map(|linked| linked.connection.identity());
-    keepers_of(&commons.own, reached, commons)
+    keepers_of(&shared_state.own, reached, shared_state)
 }
 
 /// The other members, and their applications.
 #[must_use]
-pub fn others(commons: &SharedState) -> PeerOverview {
-    let forgotten = commons.forgotten();
-    commons.with_views(|views| others_of(&commons.own, views, forgotten, commons))
+pub fn others(shared_state: &SharedState) -> PeerOverview {
+    let forgotten = shared_state.forgotten();
+    shared_state.with_views(|views| others_of(&shared_state.own, views, forgotten, shared_state))
 }

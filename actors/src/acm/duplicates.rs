@@ -54,7 +54,7 @@ impl DuplicateReplicas {
             return;
         }
         *due = now + SCAN_INTERVAL;
-        let found = fenced_twice(&member.commons, home, now);
+        let found = fenced_twice(&member.shared_state, home, now);
         known.retain(|name, double| found.get(name) == Some(&double.copies));
         for (name, copies) in found {
             let object = format!("{}/{}-{}", name.1, name.2, name.3);
@@ -113,11 +113,11 @@ fn fenced_services(app: &App) -> impl Iterator<Item = &ServiceName> {
     app.spec.services.iter().filter(|s| s.spec.partition == PartitionPolicy::Fence).map(|s| &s.name)
 }
 
-fn fenced_twice(commons: &SharedState, home: &Home, now: BootTime) -> BTreeMap<Name, String> {
+fn fenced_twice(shared_state: &SharedState, home: &Home, now: BootTime) -> BTreeMap<Name, String> {
     let own: BTreeMap<_, _> = home.apps().filter(|(_, app)| fenced_services(app).next().is_some()).collect();
     // A hub has views of all nodes, so it also checks applications whose home is an agent.
     let kept: BTreeMap<_, _> =
-        home.backups().filter(|(_, copy)| copy.adoption.fenced && commons.own.is_hub()).collect();
+        home.backups().filter(|(_, copy)| copy.adoption.fenced && shared_state.own.is_hub()).collect();
     if own.is_empty() && kept.is_empty() {
         return BTreeMap::new();
     }
@@ -128,9 +128,9 @@ fn fenced_twice(commons: &SharedState, home: &Home, now: BootTime) -> BTreeMap<N
             .or(copy.as_ref())
             .is_some_and(|app| fenced_services(app).any(|name| name == service))
     };
-    let own_view = commons.own_view(now);
-    commons.with_views(|views| {
-        let is_heard = |view: &&View| commons.liveness(view.identity.id) == Some(Liveness::Alive);
+    let own_view = shared_state.own_view(now);
+    shared_state.with_views(|views| {
+        let is_heard = |view: &&View| shared_state.liveness(view.identity.id) == Some(Liveness::Alive);
         let mut running: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for view in
             views.iter().filter(is_heard).chain([&own_view]).filter(|view| !has_tracking_failure(view))

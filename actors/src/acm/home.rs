@@ -26,14 +26,14 @@ pub type HomeRef = ChildRef<CoreMessage<Home>>;
 #[must_use]
 pub fn home_child(state: &Path, member: &Arc<Member>, seed: u64, policy: Policy) -> (ChildSpec, HomeRef) {
     let effects = Arc::new(HomeEffects::new(Arc::clone(member)));
-    core_child(policy, restore_home(state, member, seed), Arc::clone(&member.commons.router), effects)
+    core_child(policy, restore_home(state, member, seed), Arc::clone(&member.shared_state.router), effects)
 }
 
 /// Restores the home from `home.journal` in the member's state folder.
 fn restore_home(state: &Path, member: &Arc<Member>, seed: u64) -> Restore<Home> {
     let path = state.join("home.journal");
-    let mut home_config = HomeConfig::new(member.commons.own.id, seed);
-    home_config.remembers_clusters = member.commons.own.is_hub();
+    let mut home_config = HomeConfig::new(member.shared_state.own.id, seed);
+    home_config.remembers_clusters = member.shared_state.own.is_hub();
     Arc::new(move || {
         let path = path.clone();
         let home_config = HomeConfig { first_revision: wall_now().0 << 16, ..home_config.clone() };
@@ -75,9 +75,9 @@ impl HomeEffects {
         if *published == apps {
             return;
         }
-        self.member.commons.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
-        self.member.commons.set_home(home.apps().next().is_some());
-        self.member.commons.publish(|state| {
+        self.member.shared_state.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
+        self.member.shared_state.set_home(home.apps().next().is_some());
+        self.member.shared_state.publish(|state| {
             for uid in published.keys().filter(|uid| !apps.contains_key(uid)) {
                 state.remove(&FactKey::App(*uid));
             }
@@ -86,7 +86,7 @@ impl HomeEffects {
                 state.set(&FactKey::App(fact.uid), Fact::App(Box::new(fact)));
             }
         });
-        self.member.commons.flush_facts_soon();
+        self.member.shared_state.flush_facts_soon();
         *published = apps;
     }
 }

@@ -21,10 +21,10 @@ const LEAD_AGE_METRIC: &str = "cluster_heard_seconds";
 /// Returns the metrics of clusters.
 #[must_use]
 pub fn cluster_metrics(member: &Member) -> Vec<Metric> {
-    let (commons, now) = (&member.commons, boot_now());
-    let own = commons.own_view(now);
-    if commons.own.is_hub() {
-        return commons.with_views(|views| of_clusters(views.iter(), now));
+    let (shared_state, now) = (&member.shared_state, boot_now());
+    let own = shared_state.own_view(now);
+    if shared_state.own.is_hub() {
+        return shared_state.with_views(|views| of_clusters(views.iter(), now));
     }
     let mut metrics = of_clusters([&own], now);
     // The time since the lead's last report is meaningless on the lead itself.

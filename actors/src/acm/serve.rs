@@ -29,7 +29,8 @@ pub fn serve_api(
     let (refusals, refused) = Refusals::new();
     let refusals = Arc::new(refusals);
     tokio::spawn(report_api_refusals(refused, Arc::clone(&refusals), Arc::clone(member)));
-    let name = member.commons.own.cluster().map_or(member.name.clone(), |c| format!("{c}/{}", member.name));
+    let name =
+        member.shared_state.own.cluster().map_or(member.name.clone(), |c| format!("{c}/{}", member.name));
     let server =
         ApiServer::new(tls_config(slot)?, fleet, tokens, Arc::clone(&refusals), Limits::default(), name);
     let stopped = async move {

@@ -51,7 +51,7 @@ pub(super) enum SessionRole {
 
 /// Runs a connection until it ends.
 pub(super) async fn run(
-    commons: Arc<SharedState>,
+    shared_state: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     role: SessionRole,
     links: ChildRef<LinksMessage>,
@@ -59,11 +59,11 @@ pub(super) async fn run(
     waiting: mpsc::Receiver<Outgoing>,
 ) {
     let mut tasks = JoinSet::new();
-    tasks.spawn(send_gossip(Arc::clone(&commons), Arc::clone(&connection), waiting));
-    tasks.spawn(probes(Arc::clone(&commons), Arc::clone(&connection), links.clone()));
-    tasks.spawn(streams(Arc::clone(&commons), Arc::clone(&connection), links.clone(), outbox));
+    tasks.spawn(send_gossip(Arc::clone(&shared_state), Arc::clone(&connection), waiting));
+    tasks.spawn(probes(Arc::clone(&shared_state), Arc::clone(&connection), links.clone()));
+    tasks.spawn(streams(Arc::clone(&shared_state), Arc::clone(&connection), links.clone(), outbox));
     if role == SessionRole::Open {
-        tasks.spawn(open_session(Arc::clone(&commons), Arc::clone(&connection)));
+        tasks.spawn(open_session(Arc::clone(&shared_state), Arc::clone(&connection)));
     }
     let end = connection.closed().await;
     tasks.abort_all();
@@ -81,16 +81,16 @@ async fn send_to_links_actor(links: &ChildRef<LinksMessage>, message: LinksMessa
 
 /// Sends gossip to this peer: the own facts, and all other messages that [`GossipSender`] produces.
 async fn send_gossip(
-    commons: Arc<SharedState>,
+    shared_state: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     mut waiting: mpsc::Receiver<Outgoing>,
 ) {
     let peer = connection.identity().clone();
-    let same_cluster = peer.cluster().is_some() && peer.cluster() == commons.own.cluster();
-    let mut version = commons.subscribe_own_facts();
-    let mut view_changes = commons.subscribe_cluster_view_changes();
-    let mut address_changes = commons.subscribe_address_changes();
-    let mut point = commons.subscribe_own_point();
+    let same_cluster = peer.cluster().is_some() && peer.cluster() == shared_state.own.cluster();
+    let mut version = shared_state.subscribe_own_facts();
+    let mut view_changes = shared_state.subscribe_cluster_view_changes();
+    let mut address_changes = shared_state.subscribe_address_changes();
+    let mut point = shared_state.subscribe_own_point();
     let Ok((mut send, _recv)) = connection.open_bi(StreamKind::Gossip).await else { return };
     let mut sender = GossipSender::new(peer.clone(), same_cluster, boot_now());
     loop {
@@ -99,7 +99,7 @@ async fn send_gossip(
         view_changes.mark_unchanged();
         address_changes.mark_unchanged();
         point.mark_unchanged();
-        let messages = match sender.poll_messages(boot_now(), &mut &*commons) {
+        let messages = match sender.poll_messages(boot_now(), &mut &*shared_state) {
             Ok(words) => words,
             Err(error) => {
                 tracing::error!(%peer, %error, "nobody is told");
@@ -107,7 +107,7 @@ async fn send_gossip(
             }
         };
         for message in messages {
-            if write(&commons, &mut send, &message).await.is_err() {
+            if write(&shared_state, &mut send, &message).await.is_err() {
                 return;
             }
         }
@@ -126,7 +126,7 @@ async fn send_gossip(
         };
         let mut next = outgoing;
         while let Some(outgoing) = next {
-            sender.handle(boot_now(), outgoing, &&*commons);
+            sender.handle(boot_now(), outgoing, &&*shared_state);
             next = waiting.try_recv().ok();
         }
     }
@@ -134,13 +134,17 @@ async fn send_gossip(
 
 /// Writes one gossip message. The error is dropped: the stream has ended, and the connection reports the
 /// reason.
-async fn write(commons: &SharedState, send: &mut SendStream, message: &GossipMessage) -> Result<(), ()> {
+async fn write(shared_state: &SharedState, send: &mut SendStream, message: &GossipMessage) -> Result<(), ()> {
     codeco_transport::write_frame(send, message, FRAME_DEADLINE).await.map_err(drop)?;
-    commons.sent.count_message(message);
+    shared_state.sent.count_message(message);
     Ok(())
 }
 
-async fn probes(commons: Arc<SharedState>, connection: Arc<PeerConnection>, links: ChildRef<LinksMessage>) {
+async fn probes(
+    shared_state: Arc<SharedState>,
+    connection: Arc<PeerConnection>,
+    links: ChildRef<LinksMessage>,
+) {
     let from = connection.identity().id;
     let mut budget = Budget::new(PROBES_PER_SECOND, 2 * PROBES_PER_SECOND, boot_now());
     while let Ok(datagram) = connection.read_datagram().await {
@@ -153,7 +157,7 @@ async fn probes(commons: Arc<SharedState>, connection: Arc<PeerConnection>, link
         match wire::decode::<Probe>(&datagram) {
             // Reply directly, so that the peer's measurement includes no queueing in this process.
             Ok(Probe::Echo { nonce }) => send_on(&connection, Probe::Echoed { nonce }),
-            Ok(Probe::Echoed { nonce }) => commons.on_echo_reply(from, nonce, boot_now()),
+            Ok(Probe::Echoed { nonce }) => shared_state.on_echo_reply(from, nonce, boot_now()),
             // Dropping a probe on a full mailbox is equivalent to packet loss.
             Ok(probe) => drop(links.try_send(LinksMessage::Probe { from, probe })),
             Err(error) => tracing::debug!(peer = %connection.identity(), %error, "datagram cannot be read"),
@@ -163,7 +167,7 @@ async fn probes(commons: Arc<SharedState>, connection: Arc<PeerConnection>, link
 
 /// Serves the streams this peer opens.
 async fn streams(
-    commons: Arc<SharedState>,
+    shared_state: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     links: ChildRef<LinksMessage>,
     outbox: mpsc::Sender<Outgoing>,
@@ -191,13 +195,14 @@ async fn streams(
             }
             tokio::time::sleep(Duration::from_micros(wait.0)).await;
         }
-        let (commons, connection, links) = (Arc::clone(&commons), Arc::clone(&connection), links.clone());
+        let (shared_state, connection, links) =
+            (Arc::clone(&shared_state), Arc::clone(&connection), links.clone());
         let outbox = outbox.clone();
         served.spawn(async move {
             match kind {
-                StreamKind::Gossip => receive_gossip(commons, connection, recv, links, outbox).await,
-                StreamKind::ActorSession => join_session(&commons, &connection, send, recv, true).await,
-                StreamKind::Introspection => answer(&commons, &connection, send, recv).await,
+                StreamKind::Gossip => receive_gossip(shared_state, connection, recv, links, outbox).await,
+                StreamKind::ActorSession => join_session(&shared_state, &connection, send, recv, true).await,
+                StreamKind::Introspection => answer(&shared_state, &connection, send, recv).await,
                 StreamKind::Control | StreamKind::ChannelTunnel | StreamKind::Join | StreamKind::Renew => {
                     let problem = format!("a stream of kind {kind:?} is not served here");
                     connection.refuse_stream(send, recv, RefusalReason::UnknownStreamKind, &problem);
@@ -209,7 +214,7 @@ async fn streams(
 
 /// Receives gossip from this peer: its own facts, and those that it forwards.
 async fn receive_gossip(
-    commons: Arc<SharedState>,
+    shared_state: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     mut recv: RecvStream,
     links: ChildRef<LinksMessage>,
@@ -217,7 +222,7 @@ async fn receive_gossip(
 ) {
     let peer = connection.identity();
     let in_own_cluster =
-        |other: &Identity| other.cluster().is_some() && other.cluster() == commons.own.cluster();
+        |other: &Identity| other.cluster().is_some() && other.cluster() == shared_state.own.cluster();
     let mut frames = Budget::new(FRAMES_PER_SECOND, 8 * FRAMES_PER_SECOND, boot_now());
     let mut rumors_left = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND, boot_now());
     let mut asked: BTreeMap<MemberId, BootTime> = BTreeMap::new();
@@ -248,7 +253,7 @@ async fn receive_gossip(
                 connection.note_refusal(RefusalReason::Forged, &problem);
             }
             GossipMessage::Sealed(sealed) if sealed.owner == *peer => {
-                match commons.learn_sealed(boot_now(), sealed, true) {
+                match shared_state.learn_sealed(boot_now(), sealed, true) {
                     Ok(()) | Err(LearnError::State(StateError::Old { .. })) => {}
                     Err(LearnError::State(error)) => {
                         connection.refuse(RefusalReason::Malformed, &format!("gossip: {error}"));
@@ -265,8 +270,9 @@ async fn receive_gossip(
                 }
             }
             GossipMessage::Sealed(sealed) if in_own_cluster(peer) && in_own_cluster(&sealed.owner) => {
-                if sealed.owner != commons.own
-                    && let Some(answer) = handle_forwarded_facts(&commons, &connection, &mut asked, sealed)
+                if sealed.owner != shared_state.own
+                    && let Some(answer) =
+                        handle_forwarded_facts(&shared_state, &connection, &mut asked, sealed)
                 {
                     // If the outbox is full, the request is repeated at the next change of that map.
                     drop(outbox.try_send(answer));
@@ -301,7 +307,7 @@ async fn receive_gossip(
                 // exchanged.
                 drop(links.try_send(LinksMessage::Rumors { from, rumors: taken }));
             }
-            GossipMessage::Point(point) => commons.record_point(peer.id, point),
+            GossipMessage::Point(point) => shared_state.record_point(peer.id, point),
             GossipMessage::Hints(hints) => {
                 // Hints are resent, so dropping them on a full mailbox is harmless.
                 drop(links.try_send(LinksMessage::Hints { from: peer.clone(), hints }));
@@ -323,20 +329,20 @@ async fn receive_gossip(
 /// from the local version on. Facts without a valid signature of their owner are counted and reported, and
 /// change nothing.
 fn handle_forwarded_facts(
-    commons: &SharedState,
+    shared_state: &SharedState,
     connection: &PeerConnection,
     asked: &mut BTreeMap<MemberId, BootTime>,
     sealed: SealedDelta,
 ) -> Option<Outgoing> {
     let (owner, delta) = (sealed.owner.clone(), &sealed.delta);
     let theirs = MapVersion { incarnation: delta.incarnation, version: delta.to };
-    if commons.is_forgotten(owner.id) {
+    if shared_state.is_forgotten(owner.id) {
         // Record the version as if the facts were stored, so that they are not forwarded again.
         return Some(Outgoing::PeerHas(vec![(owner.id, theirs)]));
     }
-    match commons.learn_sealed(boot_now(), sealed, false) {
+    match shared_state.learn_sealed(boot_now(), sealed, false) {
         Ok(()) => {
-            commons.on_map_delivered(owner.id);
+            shared_state.on_map_delivered(owner.id);
             Some(Outgoing::PeerHas(vec![(owner.id, theirs)]))
         }
         Err(LearnError::Forged(why)) => {
@@ -344,7 +350,7 @@ fn handle_forwarded_facts(
             None
         }
         Err(LearnError::State(StateError::Gap { .. } | StateError::Old { .. })) => {
-            let ours = commons.mark(owner.id).unwrap_or_default();
+            let ours = shared_state.mark(owner.id).unwrap_or_default();
             Some(Outgoing::Ask(owner.id, ours))
         }
         Err(error) => {
@@ -361,13 +367,13 @@ fn handle_forwarded_facts(
     }
 }
 
-async fn open_session(commons: Arc<SharedState>, connection: Arc<PeerConnection>) {
+async fn open_session(shared_state: Arc<SharedState>, connection: Arc<PeerConnection>) {
     let Ok((send, recv)) = connection.open_bi(StreamKind::ActorSession).await else { return };
-    join_session(&commons, &connection, send, recv, false).await;
+    join_session(&shared_state, &connection, send, recv, false).await;
 }
 
 async fn join_session(
-    commons: &SharedState,
+    shared_state: &SharedState,
     connection: &PeerConnection,
     send: SendStream,
     recv: RecvStream,
@@ -375,14 +381,14 @@ async fn join_session(
 ) {
     let peer: Identity = connection.identity().clone();
     let binding = Binding(connection.binding());
-    if let Err(error) = commons.sessions.attach(peer.clone(), binding, send, recv, is_server).await {
+    if let Err(error) = shared_state.sessions.attach(peer.clone(), binding, send, recv, is_server).await {
         tracing::warn!(%peer, %error, "actor session refused");
     }
 }
 
 /// Answers one inspection request.
 async fn answer(
-    commons: &SharedState,
+    shared_state: &SharedState,
     connection: &PeerConnection,
     mut send: SendStream,
     mut recv: RecvStream,
@@ -400,9 +406,9 @@ async fn answer(
             return;
         }
     };
-    let answer = match commons.inspector.get() {
-        _ if request == InspectRequest::Trust => trust_list(commons),
-        _ if request == InspectRequest::Life => Ok(commons.incarnation().to_le_bytes().to_vec()),
+    let answer = match shared_state.inspector.get() {
+        _ if request == InspectRequest::Trust => trust_list(shared_state),
+        _ if request == InspectRequest::Life => Ok(shared_state.incarnation().to_le_bytes().to_vec()),
         Some(inspector) => inspector.answer(from, request).await,
         None => Err("this member is still starting".to_owned()),
     };
@@ -418,16 +424,16 @@ async fn answer(
 
 /// Returns the signed list of authorities and revocations. It is not secret, and its signature authenticates
 /// it.
-fn trust_list(commons: &SharedState) -> Result<Vec<u8>, String> {
-    let signed = commons.transport.trust().signed();
+fn trust_list(shared_state: &SharedState) -> Result<Vec<u8>, String> {
+    let signed = shared_state.transport.trust().signed();
     let signed = signed.ok_or_else(|| "no list of authorities and revocations is known here".to_owned())?;
     wire::encode(&signed).map_err(|e| e.to_string())
 }
 
 /// Queues a rumor for a member's gossip stream. A rumor dropped on a full queue is recovered when views are
 /// exchanged.
-pub(super) fn send_rumor(commons: &SharedState, to: MemberId, rumor: Rumor) {
-    if let Some(linked) = commons.links().get(&to)
+pub(super) fn send_rumor(shared_state: &SharedState, to: MemberId, rumor: Rumor) {
+    if let Some(linked) = shared_state.links().get(&to)
         && linked.outbox.try_send(Outgoing::Rumor(rumor)).is_err()
     {
         tracing::debug!(?to, "rumor not told");
@@ -435,9 +441,9 @@ pub(super) fn send_rumor(commons: &SharedState, to: MemberId, rumor: Rumor) {
 }
 
 /// Sends a probe to a member. A failure to send is treated like packet loss.
-pub(super) fn send_probe(commons: &SharedState, to: MemberId, probe: Probe) {
-    if let Some(connection) = commons.link(to) {
-        commons.sent.count_probe();
+pub(super) fn send_probe(shared_state: &SharedState, to: MemberId, probe: Probe) {
+    if let Some(connection) = shared_state.link(to) {
+        shared_state.sent.count_probe();
         send_on(&connection, probe);
     }
 }
@@ -452,6 +458,6 @@ pub(super) fn send_on(connection: &PeerConnection, probe: Probe) {
 }
 
 /// Opens a session on a connection that had none.
-pub(super) async fn run_session(commons: Arc<SharedState>, connection: Arc<PeerConnection>) {
-    open_session(commons, connection).await;
+pub(super) async fn run_session(shared_state: Arc<SharedState>, connection: Arc<PeerConnection>) {
+    open_session(shared_state, connection).await;
 }

@@ -151,7 +151,7 @@ struct MissingSession {
 }
 
 struct LinksActor {
-    commons: Arc<SharedState>,
+    shared_state: Arc<SharedState>,
     config: LinksConfig,
     myself: ChildRef<LinksMessage>,
     alarm: Arc<Alarm>,
@@ -176,7 +176,7 @@ struct LinksState {
 /// The actor as a supervised child.
 #[must_use]
 pub fn links_child(
-    commons: Arc<SharedState>,
+    shared_state: Arc<SharedState>,
     config: LinksConfig,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<LinksMessage>) {
@@ -185,8 +185,8 @@ pub fn links_child(
     let myself = child.clone();
     let alarm = Arc::new(Alarm::default());
     let spec = ChildSpec::new("links", policy, move |context| {
-        let (commons, alarm) = (Arc::clone(&commons), Arc::clone(&alarm));
-        let actor = LinksActor { commons, config: config.clone(), myself: myself.clone(), alarm };
+        let (shared_state, alarm) = (Arc::clone(&shared_state), Arc::clone(&alarm));
+        let actor = LinksActor { shared_state, config: config.clone(), myself: myself.clone(), alarm };
         let slot = Arc::clone(&slot);
         async move {
             let (actor, _) =
@@ -208,7 +208,7 @@ impl Actor for LinksActor {
         _myself: ActorRef<Self::Msg>,
         (): (),
     ) -> Result<Self::State, ActorProcessingErr> {
-        let cluster = self.commons.own.cluster().cloned();
+        let cluster = self.shared_state.own.cluster().cloned();
         let mut targets = BTreeMap::new();
         let now = boot_now();
         for hub in &self.config.hubs {
@@ -224,17 +224,17 @@ impl Actor for LinksActor {
         for relay in &self.config.relays {
             targets.entry(*relay).or_insert_with(|| Target::new(ExpectedPeer::Any, now)).pinned = true;
         }
-        let (own, incarnation) = (self.commons.own.clone(), self.commons.incarnation());
+        let (own, incarnation) = (self.shared_state.own.clone(), self.shared_state.incarnation());
         let mut membership = Ring::new(self.config.membership, own, incarnation, self.config.seed, now);
         // After a restart of this actor the connections are still there.
-        for linked in self.commons.links().values() {
+        for linked in self.shared_state.links().values() {
             let identity = linked.connection.identity().clone();
             membership.handle(now, MembershipInput::Connected(identity), &mut Vec::new());
         }
         let tasks = vec![
-            AbortOnDropHandle::new(tokio::spawn(accept(Arc::clone(&self.commons), self.myself.clone()))),
+            AbortOnDropHandle::new(tokio::spawn(accept(Arc::clone(&self.shared_state), self.myself.clone()))),
             AbortOnDropHandle::new(tokio::spawn(tick(self.myself.clone(), Arc::clone(&self.alarm)))),
-            AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.commons).run_paced_flush())),
+            AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.shared_state).run_paced_flush())),
         ];
         let rng = fastrand::Rng::with_seed(self.config.seed);
         Ok(LinksState {
@@ -305,7 +305,7 @@ impl Actor for LinksActor {
             LinksMessage::Forget(member) => {
                 // A member that is alive is not removed.
                 let alive = Some(Liveness::Alive);
-                if self.commons.liveness(member) != alive && state.membership.liveness(member) != alive {
+                if self.shared_state.liveness(member) != alive && state.membership.liveness(member) != alive {
                     self.forget(now, member, state);
                 }
             }
@@ -343,8 +343,8 @@ impl LinksActor {
     /// its disk.
     fn refuse_if_superseded(&self, connection: &PeerConnection) -> Result<(), ConnectError> {
         let member = connection.identity().id;
-        let gossiped = self.commons.mark(member).map(|mark| mark.incarnation);
-        let present = self.commons.link(member).map(|present| present.life());
+        let gossiped = self.shared_state.mark(member).map(|mark| mark.incarnation);
+        let present = self.shared_state.link(member).map(|present| present.life());
         if Some(connection.life()) >= gossiped.max(present) {
             return Ok(());
         }
@@ -358,8 +358,8 @@ impl LinksActor {
     /// Handles being refused by a peer's [`Self::refuse_if_superseded`]. Only a hub or the own cluster is
     /// trusted here, because being superseded ends this node's leases.
     fn on_refused(&self, peer: &Role, reason: RefusalReason) {
-        let is_trusted = *peer == Role::Hub || *peer == self.commons.own.role;
-        if reason == RefusalReason::Superseded && is_trusted && self.commons.router.supersede() {
+        let is_trusted = *peer == Role::Hub || *peer == self.shared_state.own.role;
+        if reason == RefusalReason::Superseded && is_trusted && self.shared_state.router.supersede() {
             self.config.observer.on_superseded();
         }
     }
@@ -369,7 +369,7 @@ impl LinksActor {
     fn on_connected(&self, now: BootTime, connection: PeerConnection, state: &mut LinksState) {
         let connection = Arc::new(connection);
         let identity = connection.identity().clone();
-        if identity == self.commons.own {
+        if identity == self.shared_state.own {
             connection.close(CloseReason::Unneeded);
             return;
         }
@@ -377,8 +377,8 @@ impl LinksActor {
         if let Some(target) = state.targets.get_mut(&address) {
             target.reached(identity.id);
         }
-        let lower_dialled = |c: &PeerConnection| c.is_dialled() == (self.commons.own.id < identity.id);
-        if let Some(old) = self.commons.link(identity.id)
+        let lower_dialled = |c: &PeerConnection| c.is_dialled() == (self.shared_state.own.id < identity.id);
+        if let Some(old) = self.shared_state.link(identity.id)
             && old.end().is_none()
             && old.life() == connection.life()
         {
@@ -393,18 +393,18 @@ impl LinksActor {
             }
         }
         state.routes.connected(now, identity.id, RouteKind::of(&connection));
-        self.commons.clear_forgotten(identity.id);
-        self.commons.router.register_member(&identity);
+        self.shared_state.clear_forgotten(identity.id);
+        self.shared_state.router.register_member(&identity);
         let role = self.session_role(&identity, connection.is_dialled());
         let (outbox, waiting) = mpsc::channel(OUTBOX_MAX);
-        let (commons, myself) = (Arc::clone(&self.commons), self.myself.clone());
-        let task = link::run(commons, Arc::clone(&connection), role, myself, outbox.clone(), waiting);
+        let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
+        let task = link::run(shared_state, Arc::clone(&connection), role, myself, outbox.clone(), waiting);
         let tasks = Arc::new(AbortOnDropHandle::new(tokio::spawn(task)));
         let linked = PeerLink { connection: Arc::clone(&connection), outbox, tasks };
-        if let Some(old) = self.commons.set_link(identity.id, Some(linked)) {
+        if let Some(old) = self.shared_state.set_link(identity.id, Some(linked)) {
             old.connection.close(CloseReason::Duplicate);
         }
-        match self.commons.via(&connection) {
+        match self.shared_state.via(&connection) {
             Some(relay) => {
                 tracing::info!(peer = %identity, %relay, dialled = connection.is_dialled(), "connected through a relay");
             }
@@ -419,10 +419,11 @@ impl LinksActor {
     /// the side that dialled.
     fn session_role(&self, peer: &Identity, dialled: bool) -> SessionRole {
         let lead = self.config.observer.lead();
-        let to_my_lead = lead == Some(peer.id) && peer.cluster() == self.commons.own.cluster();
-        let i_lead = lead == Some(self.commons.own.id);
-        let abroad =
-            !peer.is_hub() && !self.commons.own.is_hub() && peer.cluster() != self.commons.own.cluster();
+        let to_my_lead = lead == Some(peer.id) && peer.cluster() == self.shared_state.own.cluster();
+        let i_lead = lead == Some(self.shared_state.own.id);
+        let abroad = !peer.is_hub()
+            && !self.shared_state.own.is_hub()
+            && peer.cluster() != self.shared_state.own.cluster();
         if to_my_lead || (i_lead && peer.is_hub()) || (abroad && dialled) {
             SessionRole::Open
         } else {
@@ -438,13 +439,13 @@ impl LinksActor {
             return;
         }
         state.session_with = lead;
-        for linked in self.commons.links().values() {
+        for linked in self.shared_state.links().values() {
             let identity = linked.connection.identity().clone();
             let dialled = linked.connection.is_dialled();
             if self.session_role(&identity, dialled) == SessionRole::Open
-                && !self.commons.sessions.is_up(&identity)
+                && !self.shared_state.sessions.is_up(&identity)
             {
-                let task = link::run_session(Arc::clone(&self.commons), Arc::clone(&linked.connection));
+                let task = link::run_session(Arc::clone(&self.shared_state), Arc::clone(&linked.connection));
                 tokio::spawn(task);
             }
         }
@@ -454,30 +455,33 @@ impl LinksActor {
     /// up. The member with the lower id opens a session; the other does so only if that fails to happen.
     fn find_missing_sessions(&self, now: BootTime, state: &mut LinksState) {
         let lead = self.config.observer.lead();
-        let i_lead = lead == Some(self.commons.own.id);
+        let i_lead = lead == Some(self.shared_state.own.id);
         let kept = self.config.observer.pinned_members();
-        let links = self.commons.links();
+        let links = self.shared_state.links();
         let wanted = links.iter().filter(|(member, linked)| {
             let peer = linked.connection.identity();
-            let of_ours = peer.cluster() == self.commons.own.cluster();
+            let of_ours = peer.cluster() == self.shared_state.own.cluster();
             ((of_ours && kept.contains(member)) || (i_lead && peer.is_hub()))
-                && !self.commons.sessions.is_up(peer)
+                && !self.shared_state.sessions.is_up(peer)
         });
         let wanted: BTreeMap<MemberId, Arc<PeerConnection>> =
             wanted.map(|(member, linked)| (*member, Arc::clone(&linked.connection))).collect();
         state.missing.retain(|member, _| wanted.contains_key(member));
         for (member, connection) in wanted {
             let missing = state.missing.entry(member).or_insert(MissingSession { since: now, tries: 0 });
-            if self.commons.sessions.is_opening(connection.identity()) {
+            if self.shared_state.sessions.is_opening(connection.identity()) {
                 // A new attempt would abort the one in progress, and be aborted by the next in turn.
                 missing.since = now;
                 continue;
             }
-            let patience =
-                if self.commons.own.id < member || i_lead { SESSION_MISSING } else { SESSION_MISSING_LONG };
+            let patience = if self.shared_state.own.id < member || i_lead {
+                SESSION_MISSING
+            } else {
+                SESSION_MISSING_LONG
+            };
             if now.since(missing.since) >= Micros(patience.0 << missing.tries.min(SESSION_TRIES_MAX)) {
                 *missing = MissingSession { since: now, tries: missing.tries + 1 };
-                tokio::spawn(link::run_session(Arc::clone(&self.commons), connection));
+                tokio::spawn(link::run_session(Arc::clone(&self.shared_state), connection));
             }
         }
     }
@@ -490,18 +494,18 @@ impl LinksActor {
         end: &ConnectionEnd,
         state: &mut LinksState,
     ) {
-        let Some(current) = self.commons.link(member).filter(|current| current.stable_id() == stable_id)
+        let Some(current) = self.shared_state.link(member).filter(|current| current.stable_id() == stable_id)
         else {
             return;
         };
-        self.commons.set_link(member, None);
+        self.shared_state.set_link(member, None);
         tracing::info!(?member, %end, "disconnected");
         let parting = match end {
             ConnectionEnd::ByPeer { reason: CloseReason::Shutdown | CloseReason::Removed, .. } => {
                 DisconnectReason::Left
             }
             // A revoked member will not come back: every other member refuses it too.
-            ConnectionEnd::ByUs if self.commons.transport.trust().revoked(current.chain()).is_some() => {
+            ConnectionEnd::ByUs if self.shared_state.transport.trust().revoked(current.chain()).is_some() => {
                 DisconnectReason::Left
             }
             ConnectionEnd::ByUs
@@ -522,11 +526,11 @@ impl LinksActor {
 
     /// Removes a member permanently, and closes its unresponsive connection if one is left.
     fn forget(&self, now: BootTime, member: MemberId, state: &mut LinksState) {
-        if let Some(linked) = self.commons.set_link(member, None) {
+        if let Some(linked) = self.shared_state.set_link(member, None) {
             linked.connection.close(CloseReason::Removed);
         }
         self.drive_membership(now, MembershipInput::Forget(member), state);
-        self.commons.forget(member);
+        self.shared_state.forget(member);
         state.addresses.remove(&member);
         state.routes.forget(member);
         state.targets.retain(|_, target| target.last_member != Some(member) || target.is_pinned());
@@ -534,9 +538,9 @@ impl LinksActor {
 
     /// Stores address hints. Hints about this cluster are accepted only from hubs and from its own members.
     fn on_hints(&self, now: BootTime, from: &Identity, hints: Vec<Hint>, state: &mut LinksState) {
-        let own = &self.commons.own;
-        let hints = self.commons.read_hints(hints);
-        self.commons.add_foreign_hints(&hints);
+        let own = &self.shared_state.own;
+        let hints = self.shared_state.read_hints(hints);
+        self.shared_state.add_foreign_hints(&hints);
         if !from.is_hub() && from.cluster() != own.cluster() {
             return;
         }
@@ -544,7 +548,7 @@ impl LinksActor {
         for Hint { identity, address } in hints.into_iter().take(TARGETS_MAX) {
             let ours = identity.cluster().is_some() && identity.cluster() == own.cluster();
             let room = state.addresses.len() < TARGETS_MAX || state.addresses.contains_key(&identity.id);
-            if !ours || identity == *own || !room || self.commons.is_forgotten(identity.id) {
+            if !ours || identity == *own || !room || self.shared_state.is_forgotten(identity.id) {
                 continue;
             }
             let known = state.addresses.insert(identity.id, (identity.clone(), address));
@@ -566,7 +570,7 @@ impl LinksActor {
         }
         state.next_refresh = now + REFRESH;
         if !state.membership.is_cut_off() {
-            self.commons.refresh(now, state.membership.living_since().into_iter());
+            self.shared_state.refresh(now, state.membership.living_since().into_iter());
         }
         self.update_pinned_targets(now, state);
         self.update_foreign_targets(now, state);
@@ -576,10 +580,10 @@ impl LinksActor {
     /// Closes a connection that the membership core no longer needs, unless a session needs it.
     fn release_connection(&self, member: MemberId) {
         let lead = self.config.observer.lead();
-        if lead == Some(self.commons.own.id) || self.config.observer.pinned_members().contains(&member) {
+        if lead == Some(self.shared_state.own.id) || self.config.observer.pinned_members().contains(&member) {
             return;
         }
-        if let Some(connection) = self.commons.link(member) {
+        if let Some(connection) = self.shared_state.link(member) {
             connection.close(CloseReason::Unneeded);
         }
     }
@@ -589,18 +593,18 @@ impl LinksActor {
         state.membership.handle(now, input, &mut out);
         for output in out {
             match output {
-                MembershipOutput::Send { to, probe } => link::send_probe(&self.commons, to, probe),
-                MembershipOutput::SendRumor { to, rumor } => link::send_rumor(&self.commons, to, rumor),
+                MembershipOutput::Send { to, probe } => link::send_probe(&self.shared_state, to, probe),
+                MembershipOutput::SendRumor { to, rumor } => link::send_rumor(&self.shared_state, to, rumor),
                 MembershipOutput::Dial(member) => self.dial(now, &member, state),
                 MembershipOutput::Drop(member) => self.release_connection(member),
                 MembershipOutput::CloseStale(member) => {
-                    if let Some(connection) = self.commons.link(member) {
+                    if let Some(connection) = self.shared_state.link(member) {
                         connection.close(CloseReason::Unneeded);
                     }
                 }
                 MembershipOutput::Changed { member, liveness } => {
                     tracing::info!(peer = %member, ?liveness, "member");
-                    self.commons.set_liveness(member.clone(), liveness);
+                    self.shared_state.set_liveness(member.clone(), liveness);
                     self.config.observer.on_liveness_change(&member, liveness);
                 }
                 MembershipOutput::CutOff(cut_off) => self.config.observer.on_cut_off(cut_off),
@@ -609,8 +613,8 @@ impl LinksActor {
     }
 }
 
-async fn accept(commons: Arc<SharedState>, myself: ChildRef<LinksMessage>) {
-    while let Some(connection) = commons.transport.accept().await {
+async fn accept(shared_state: Arc<SharedState>, myself: ChildRef<LinksMessage>) {
+    while let Some(connection) = shared_state.transport.accept().await {
         let Some(running) = myself.running().await else { return };
         // The send fails only if the actor has just failed; the peer then dials again.
         let _ = running.send(LinksMessage::Up(Box::new(connection)));

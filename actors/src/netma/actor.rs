@@ -31,22 +31,22 @@ pub enum NetworkUpdate {
 
 /// This process's measurements of the network. Outlives restarts of its actor.
 pub struct NetworkMonitor {
-    commons: Arc<SharedState>,
+    shared_state: Arc<SharedState>,
     core: Mutex<Netma>,
 }
 
 impl std::fmt::Debug for NetworkMonitor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "NetworkEye({})", self.commons.own)
+        write!(f, "NetworkEye({})", self.shared_state.own)
     }
 }
 
 impl NetworkMonitor {
     /// Creates a monitor without measurements.
     #[must_use]
-    pub fn new(commons: Arc<SharedState>) -> Arc<Self> {
-        let seed = u64::try_from(commons.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
-        Arc::new(Self { commons, core: Mutex::new(Netma::new(seed, boot_now())) })
+    pub fn new(shared_state: Arc<SharedState>) -> Arc<Self> {
+        let seed = u64::try_from(shared_state.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
+        Arc::new(Self { shared_state, core: Mutex::new(Netma::new(seed, boot_now())) })
     }
 
     fn core(&self) -> MutexGuard<'_, Netma> {
@@ -57,25 +57,25 @@ impl NetworkMonitor {
     pub fn sample(&self) -> Vec<NetworkUpdate> {
         let mut seen: BTreeMap<MemberId, PeerSample> = BTreeMap::new();
         let nothing = PeerSample { path: None, liveness: None, point: None, echo: None };
-        let mut echoes = self.commons.take_echoes(boot_now());
-        for (identity, liveness) in self.commons.members() {
+        let mut echoes = self.shared_state.take_echoes(boot_now());
+        for (identity, liveness) in self.shared_state.members() {
             seen.insert(identity.id, PeerSample { liveness: Some(liveness), ..nothing });
         }
-        for (member, linked) in self.commons.links().iter() {
+        for (member, linked) in self.shared_state.links().iter() {
             seen.entry(*member).or_insert(nothing).path = Some(linked.connection.path());
         }
         for (member, seen) in &mut seen {
-            seen.point = self.commons.point(*member);
+            seen.point = self.shared_state.point(*member);
             seen.echo = echoes.remove(member);
         }
         let output = self.core().update(boot_now(), &seen);
         for member in output.probe {
-            self.commons.send_echo(member, boot_now());
+            self.shared_state.send_echo(member, boot_now());
         }
         let mut updates = Vec::new();
         updates.extend(output.round_trips.map(NetworkUpdate::RoundTrips));
         if let Some(coordinate) = output.coordinate {
-            self.commons.set_own_point(coordinate);
+            self.shared_state.set_own_point(coordinate);
             updates.push(NetworkUpdate::Coordinate(coordinate));
         }
         updates
@@ -97,7 +97,7 @@ impl NetworkMonitor {
     /// Returns the API views of this member's links; `from` is its display name.
     #[must_use]
     pub fn links(&self, from: &str) -> Vec<LinkView> {
-        super::views::link_views(&self.commons, &self.core(), from, boot_now())
+        super::views::link_views(&self.shared_state, &self.core(), from, boot_now())
     }
 }
 
@@ -113,7 +113,7 @@ pub fn netma_child(
     on_update: impl Fn(NetworkUpdate) + Send + Sync + 'static,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     monitor.core().set_pace(pace);
-    let follows = vec![monitor.commons.subscribe_link_changes()];
+    let follows = vec![monitor.shared_state.subscribe_link_changes()];
     let (eye, hear) = (Arc::clone(monitor), Arc::new(on_update));
     change_driven_child("netma", policy, SAMPLE_INTERVAL, follows, move || {
         let (eye, hear) = (Arc::clone(&eye), Arc::clone(&hear));

@@ -14,25 +14,30 @@ use crate::fabric::SharedState;
 pub const ESTIMATES_MAX: usize = 4_096;
 
 /// Returns the links of one member, whose display name is `from`.
-pub(super) fn link_views(commons: &SharedState, core: &Netma, from: &str, now: BootTime) -> Vec<LinkView> {
+pub(super) fn link_views(
+    shared_state: &SharedState,
+    core: &Netma,
+    from: &str,
+    now: BootTime,
+) -> Vec<LinkView> {
     let views = core.links().map(|(member, link)| {
-        let connection = commons.link(member);
+        let connection = shared_state.link(member);
         let status = status(link.state(), connection.is_some());
-        let relay = connection.and_then(|connection| commons.via(&connection));
-        let via = relay.map(|relay| name_of(commons, relay));
-        LinkView { via, ..link_view(from, name_of(commons, member), status, link, now) }
+        let relay = connection.and_then(|connection| shared_state.via(&connection));
+        let via = relay.map(|relay| name_of(shared_state, relay));
+        LinkView { via, ..link_view(from, name_of(shared_state, member), status, link, now) }
     });
     views.collect()
 }
 
 /// Returns the display name of a member: `CLUSTER/NODE`, a hub's name, or the identity if it has not
 /// published a name yet.
-pub(crate) fn name_of(commons: &SharedState, member: MemberId) -> String {
-    let view = commons.view(member);
+pub(crate) fn name_of(shared_state: &SharedState, member: MemberId) -> String {
+    let view = shared_state.view(member);
     let identity = view
         .as_ref()
         .map(|view| view.identity.clone())
-        .or_else(|| commons.link(member).map(|connection| connection.identity().clone()));
+        .or_else(|| shared_state.link(member).map(|connection| connection.identity().clone()));
     let name = view.as_ref().and_then(|view| Some(view.member()?.name.clone()));
     match (identity, name) {
         (Some(identity), Some(name)) => match identity.cluster() {

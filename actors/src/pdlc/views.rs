@@ -11,20 +11,20 @@ const MODEL: &str = "load-forecast";
 
 /// Returns the gates sorted by cluster, then the learners sorted by name. `name` is this member's name.
 #[must_use]
-pub fn model_views(commons: &SharedState, name: &str, now: BootTime) -> Vec<ModelView> {
+pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec<ModelView> {
     let (mut gates, mut learners) = (Vec::new(), Vec::new());
-    for fact in [FactKey::Gate, FactKey::Learner].iter().filter_map(|key| commons.own_fact(key)) {
+    for fact in [FactKey::Gate, FactKey::Learner].iter().filter_map(|key| shared_state.own_fact(key)) {
         match fact {
-            Fact::Gate(gate) if commons.own.cluster() == Some(&gate.cluster) => {
+            Fact::Gate(gate) if shared_state.own.cluster() == Some(&gate.cluster) => {
                 gates.push(gate_view(&gate, 0));
             }
-            Fact::Model(model) if commons.own.is_hub() && model.artefact.is_empty() => {
+            Fact::Model(model) if shared_state.own.is_hub() && model.artefact.is_empty() => {
                 learners.push(learner_view(&model, name, 0));
             }
             _ => {}
         }
     }
-    commons.with_views(|views| {
+    shared_state.with_views(|views| {
         for view in views.iter() {
             let age_ms = view.age(now).0 / 1_000;
             // Accept a cluster's gate only from a member of that cluster.

@@ -53,7 +53,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
 
 /// Checks that a hub is reachable: by the existing connection, or else with a UDP probe.
 async fn hub_by_udp(member: &Member, hub: SocketAddr) -> CheckView {
-    let links = member.commons.links();
+    let links = member.shared_state.links();
     let linked = links
         .values()
         .find(|linked| linked.connection.identity().is_hub() && linked.connection.remote_addr() == hub);
@@ -105,7 +105,7 @@ pub async fn udp(check: &str, address: SocketAddr, within: Duration) -> CheckVie
 }
 
 async fn own_port(member: &Member) -> Option<CheckView> {
-    let listens = member.commons.address()?;
+    let listens = member.shared_state.address()?;
     let here = match listens.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => SocketAddr::from((Ipv4Addr::LOCALHOST, listens.port())),
         IpAddr::V6(ip) if ip.is_unspecified() => SocketAddr::from((Ipv6Addr::LOCALHOST, listens.port())),

@@ -57,19 +57,19 @@ pub enum AffectedPeers {
 ///
 /// # Errors
 /// A message for the user if the fault is invalid. Nothing has happened then.
-pub(super) fn inject(commons: &Arc<SharedState>, fault: Fault) -> Result<(), String> {
+pub(super) fn inject(shared_state: &Arc<SharedState>, fault: Fault) -> Result<(), String> {
     match fault {
         Fault::Heal => {
-            let rules = commons.transport.heal();
+            let rules = shared_state.transport.heal();
             tracing::warn!(rules, "the network is treated well again");
             Ok(())
         }
         Fault::Network { others, impairment: what, seconds } => {
-            let (peers, life) = (peers(commons, &others)?, Duration::from_secs(seconds.into()));
+            let (peers, life) = (peers(shared_state, &others)?, Duration::from_secs(seconds.into()));
             tracing::warn!(?peers, ?what, seconds, "a bad network was asked for");
             what.check(&peers, life).map_err(|e| e.to_string())?;
-            let commons = Arc::clone(commons);
-            after_delay(move || match commons.transport.impair(peers, what, life) {
+            let shared_state = Arc::clone(shared_state);
+            after_delay(move || match shared_state.transport.impair(peers, what, life) {
                 Ok(()) => tracing::warn!(seconds, "the bad network is in force"),
                 Err(error) => tracing::warn!(%error, "the fault was not taken"),
             });
@@ -118,19 +118,19 @@ fn wake_later(seconds: u32) -> std::io::Result<()> {
 }
 
 /// Resolves the affected peers to addresses: those of their connections, and those that they publish.
-fn peers(commons: &SharedState, others: &AffectedPeers) -> Result<Peers, String> {
-    let own_cluster = commons.own.cluster();
+fn peers(shared_state: &SharedState, others: &AffectedPeers) -> Result<Peers, String> {
+    let own_cluster = shared_state.own.cluster();
     // Include each member's virtual address, so that relayed packets are affected too.
-    let relayed = |identity: &Identity| commons.transport.relaying().address_of(identity.id);
+    let relayed = |identity: &Identity| shared_state.transport.relaying().address_of(identity.id);
     let addresses = |wanted: &dyn Fn(&Identity) -> bool| -> Vec<SocketAddr> {
         let mut found = BTreeSet::new();
-        for linked in commons.links().values() {
+        for linked in shared_state.links().values() {
             if wanted(linked.connection.identity()) {
                 found.insert(linked.connection.remote_addr());
                 found.insert(relayed(linked.connection.identity()));
             }
         }
-        commons.with_views(|views| {
+        shared_state.with_views(|views| {
             for view in views.iter().filter(|view| wanted(&view.identity)) {
                 found.extend(view.member().and_then(|fact| fact.address));
                 found.insert(relayed(&view.identity));

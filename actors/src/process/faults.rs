@@ -24,15 +24,15 @@ pub type Panic = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 #[derive(Clone)]
 pub struct Faults {
     enabled: bool,
-    commons: Arc<SharedState>,
+    shared_state: Arc<SharedState>,
     actors: BTreeMap<String, Panic>,
 }
 
 impl Faults {
     /// Creates a fault injector without actors.
     #[must_use]
-    pub fn new(enabled: bool, commons: Arc<SharedState>) -> Self {
-        Self { enabled, commons, actors: BTreeMap::new() }
+    pub fn new(enabled: bool, shared_state: Arc<SharedState>) -> Self {
+        Self { enabled, shared_state, actors: BTreeMap::new() }
     }
 
     /// Adds an actor under its name.
@@ -55,7 +55,7 @@ impl Faults {
     /// A message for the user if the request is invalid or faults are disabled.
     pub fn inject(&self, fault: Fault) -> Result<(), String> {
         self.check_enabled()?;
-        drill::inject(&self.commons, fault)
+        drill::inject(&self.shared_state, fault)
     }
 
     /// Makes an actor panic `times` times, once after each restart. Returns at once.

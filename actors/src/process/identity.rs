@@ -67,9 +67,9 @@ impl TrustUpdater {
                 return;
             }
         };
-        let adopted = wire::decode::<SignedTrust>(&answer)
-            .map_err(|e| e.to_string())
-            .and_then(|signed| member.commons.transport.trust().adopt(&signed).map_err(|e| e.to_string()));
+        let adopted = wire::decode::<SignedTrust>(&answer).map_err(|e| e.to_string()).and_then(|signed| {
+            member.shared_state.transport.trust().adopt(&signed).map_err(|e| e.to_string())
+        });
         if let Err(error) = adopted {
             let who = peer.identity().to_string();
             member.events.record(NewEvent {
@@ -84,7 +84,7 @@ impl TrustUpdater {
 
     /// Persists a new list, emits an event for it, and closes the connections of revoked peers.
     fn enforce(&self, member: &Member) -> Result<(), TrustStoreError> {
-        let trust = member.commons.transport.trust();
+        let trust = member.shared_state.transport.trust();
         let version = trust.version();
         let (saved, acted) = *self.done.lock().unwrap_or_else(PoisonError::into_inner);
         if acted != version {
@@ -109,7 +109,7 @@ impl TrustUpdater {
             self.done.lock().unwrap_or_else(PoisonError::into_inner).1 = version;
         }
         // Check on every tick: a connection may just have been admitted under the previous list.
-        for linked in member.commons.links().values() {
+        for linked in member.shared_state.links().values() {
             if let Some(revoked) = trust.revoked(linked.connection.chain()) {
                 linked.connection.refuse(RefusalReason::Revoked, &format!("{revoked} was revoked"));
             }
@@ -125,9 +125,9 @@ impl TrustUpdater {
 /// Returns a few connected peers that claim to have a newer trust list. They are picked at random, so that
 /// one false claim cannot block fetching from the others.
 fn peers_with_newer_list(member: &Member) -> Vec<Arc<PeerConnection>> {
-    let ours = member.commons.transport.trust().version();
-    let links = member.commons.links();
-    let mut newer: Vec<Arc<PeerConnection>> = member.commons.with_views(|views| {
+    let ours = member.shared_state.transport.trust().version();
+    let links = member.shared_state.links();
+    let mut newer: Vec<Arc<PeerConnection>> = member.shared_state.with_views(|views| {
         let claims = |id| views.get(id).and_then(|view| view.certificate()).map_or(0, |fact| fact.trust);
         let newer = links.iter().filter(|(id, _)| claims(**id) > ours);
         newer.map(|(_, linked)| Arc::clone(&linked.connection)).collect()
@@ -138,7 +138,7 @@ fn peers_with_newer_list(member: &Member) -> Vec<Arc<PeerConnection>> {
 }
 
 pub(super) fn publish(member: &Member, state: IdentityState) {
-    let transport = &member.commons.transport;
+    let transport = &member.shared_state.transport;
     let credentials = transport.credentials();
     let fact = CertificateFact {
         chain: credentials.chain().iter().map(|der| der.to_vec()).collect(),
@@ -148,5 +148,5 @@ pub(super) fn publish(member: &Member, state: IdentityState) {
         clock_unknown: transport.clock().is_behind(),
         trust: transport.trust().version(),
     };
-    member.commons.publish_fact(&FactKey::Certificate, Fact::Certificate(Box::new(fact)));
+    member.shared_state.publish_fact(&FactKey::Certificate, Fact::Certificate(Box::new(fact)));
 }

@@ -77,7 +77,7 @@ pub struct Member {
     /// Its name.
     pub name: String,
     /// The state that its actors share.
-    pub commons: Arc<SharedState>,
+    pub shared_state: Arc<SharedState>,
     /// The log of events.
     pub events: EventLog,
     /// The log of placement decisions.
@@ -155,12 +155,12 @@ impl Member {
         })
         .await?;
         router.set_sessions(sessions.clone());
-        let commons = SharedState::new(transport, router, sessions, config.began.0);
+        let shared_state = SharedState::new(transport, router, sessions, config.began.0);
         let actors = Introspection::default();
         let readiness = Readiness::new(&config.conditions, actors.clone());
         let fact = MemberFact {
             name: config.name.clone(),
-            address: commons.address(),
+            address: shared_state.address(),
             version: env!("CARGO_PKG_VERSION").into(),
             started: config.began,
             not_ready: Some("starting".into()),
@@ -175,11 +175,11 @@ impl Member {
         tokio::spawn(report_sessions(session_events, events.clone()));
         let member = Self {
             name: config.name,
-            network: NetworkMonitor::new(Arc::clone(&commons)),
+            network: NetworkMonitor::new(Arc::clone(&shared_state)),
             state: config.state,
             hubs: OnceLock::new(),
             dial_out_only: config.dial_out_only,
-            commons,
+            shared_state,
             events,
             decisions,
             duplicates: Default::default(),
@@ -191,7 +191,7 @@ impl Member {
         // Publish the certificate first, so that peers learn this member's key before any other fact.
         super::identity::publish(&member, super::IdentityState::default());
         if member.dial_out_only {
-            member.commons.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
+            member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
         }
         member.update(|_| {});
         Ok(Arc::new(member))
@@ -223,9 +223,9 @@ impl Member {
             change(&mut fact);
             (fact.clone(), before != (fact.not_ready.is_some(), fact.address))
         };
-        self.commons.publish_fact(&FactKey::Member, Fact::Member(Box::new(fact)));
+        self.shared_state.publish_fact(&FactKey::Member, Fact::Member(Box::new(fact)));
         if waited_for {
-            self.commons.flush_facts_soon();
+            self.shared_state.flush_facts_soon();
         }
     }
 
@@ -281,8 +281,8 @@ impl Member {
 
     /// Closes all connections with a shutdown notice, and waits until that is sent.
     pub async fn leave(&self) {
-        self.commons.sessions.stop().await;
-        self.commons.transport.close_all(CloseReason::Shutdown).await;
+        self.shared_state.sessions.stop().await;
+        self.shared_state.transport.close_all(CloseReason::Shutdown).await;
     }
 
     /// Metrics every process has.
@@ -294,13 +294,14 @@ impl Member {
         let per_actor = |read: fn(&crate::mailbox::CountersSnapshot) -> u64| {
             actors.iter().map(|a| (vec![("actor", a.name.clone())], read(&a.counters) as f64)).collect()
         };
-        let stats = self.commons.transport.stats();
+        let stats = self.shared_state.transport.stats();
         let refusals = stats
             .refusals()
             .map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64))
             .collect();
-        let relay = self.commons.transport.relaying().stats();
-        let relayed = self.commons.links().values().filter(|linked| linked.connection.is_relayed()).count();
+        let relay = self.shared_state.transport.relaying().stats();
+        let relayed =
+            self.shared_state.links().values().filter(|linked| linked.connection.is_relayed()).count();
         let passed = [("forwarded", relay.forwarded), ("sent", relay.sent), ("delivered", relay.delivered)];
         let passed =
             passed.iter().map(|(what, n)| (vec![("result", (*what).to_owned())], *n as f64)).collect();
@@ -308,7 +309,7 @@ impl Member {
             .drops()
             .map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64))
             .collect();
-        let post = &self.commons.router.counters;
+        let post = &self.shared_state.router.counters;
         let load = |counter: &std::sync::atomic::AtomicU64| {
             counter.load(std::sync::atomic::Ordering::Relaxed) as f64
         };
@@ -317,7 +318,7 @@ impl Member {
             (vec![("result", "lost".to_owned())], load(&post.lost)),
             (vec![("result", "refused".to_owned())], load(&post.refused)),
         ];
-        let gossip_sent = self.commons.sent.counts();
+        let gossip_sent = self.shared_state.sent.counts();
         let spoken = gossip_sent.map(|(kind, n)| (vec![("kind", kind.to_owned())], n as f64)).collect();
         let ready = if self.readiness.reasons().is_empty() { 1.0 } else { 0.0 };
         let disk = rustix::fs::statvfs(&self.state).ok();
@@ -325,9 +326,9 @@ impl Member {
             let bytes = disk.as_ref().map(|stat| blocks(stat).saturating_mul(stat.f_frsize) as f64);
             bytes.map(|bytes| (vec![], bytes)).into_iter().collect()
         };
-        let certificate = self.commons.transport.credentials_slot().get();
+        let certificate = self.shared_state.transport.credentials_slot().get();
         let seconds = |time: WallTime| vec![(vec![], time.0 as f64 / 1e3)];
-        let (role, cluster) = match self.commons.own.cluster() {
+        let (role, cluster) = match self.shared_state.own.cluster() {
             Some(cluster) => ("node", cluster.to_string()),
             None => ("hub", String::new()),
         };
@@ -368,7 +369,7 @@ impl Member {
                 "links",
                 "Connections to other members.",
                 MetricKind::Gauge,
-                vec![(vec![], self.commons.links().len() as f64)],
+                vec![(vec![], self.shared_state.links().len() as f64)],
             ),
             metric(
                 "links_relayed",

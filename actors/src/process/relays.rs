@@ -29,13 +29,13 @@ impl RelayStatus {
     /// Takes a snapshot of `member`'s connections.
     #[must_use]
     pub fn of(member: &Member) -> Self {
-        let commons = &member.commons;
-        let own_cluster = commons.own.cluster().cloned();
+        let shared_state = &member.shared_state;
+        let own_cluster = shared_state.own.cluster().cloned();
         let mut reach = Self { own_cluster, dial_out_only: member.dial_out_only, ..Self::default() };
-        reach.relays = commons.relays().into_iter().map(|relay| name_of(commons, relay)).collect();
-        for (id, linked) in commons.links().iter() {
-            if let Some(relay) = commons.via(&linked.connection) {
-                reach.relayed.push((name_of(commons, *id), name_of(commons, relay)));
+        reach.relays = shared_state.relays().into_iter().map(|relay| name_of(shared_state, relay)).collect();
+        for (id, linked) in shared_state.links().iter() {
+            if let Some(relay) = shared_state.via(&linked.connection) {
+                reach.relayed.push((name_of(shared_state, *id), name_of(shared_state, relay)));
             }
             let cluster = linked.connection.identity().cluster();
             reach

@@ -87,7 +87,7 @@ impl LearnerActor {
     /// Returns the load summary that each node has published, and the highest model version known in the
     /// fleet.
     fn poll_fleet(&self) -> (Vec<(MemberId, LoadFact)>, u64) {
-        self.member.commons.with_views(|views| {
+        self.member.shared_state.with_views(|views| {
             let nodes = views.iter().filter(|view| view.identity.cluster().is_some());
             let summaries = nodes.filter_map(|view| Some((view.identity.id, view.load()?.clone()))).collect();
             let gates = views.iter().filter_map(|view| view.gate());
@@ -98,7 +98,7 @@ impl LearnerActor {
     }
 
     fn publish(&self, key: &FactKey, fact: ModelFact) {
-        self.member.commons.publish_fact(key, Fact::Model(Box::new(fact)));
+        self.member.shared_state.publish_fact(key, Fact::Model(Box::new(fact)));
     }
 
     async fn publish_and_save(&self, fact: ModelFact) {

@@ -143,8 +143,9 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     {
         let member = Arc::clone(&member);
         // Cannot fail: this is the only place that sets the value.
-        let _ =
-            authority.entitled.set(Arc::new(move |who| observer::leads_its_cluster(&member.commons, who)));
+        let _ = authority
+            .entitled
+            .set(Arc::new(move |who| observer::leads_its_cluster(&member.shared_state, who)));
     }
     let keys = Keys {
         authority: Arc::clone(&authority),
@@ -169,16 +170,17 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let serving = kubernetes.map(|client| {
         let fleet = Arc::clone(&fleet) as Arc<dyn codeco_actors::acm::fleet::Fleet>;
-        let commons = Arc::clone(&member.commons);
-        let alive_members = Arc::new(move || codeco_actors::acm::clusters::others(&commons).alive);
-        let server = crate::kubernetes::Server { client, fleet, own: member.commons.own.id, alive_members };
+        let shared_state = Arc::clone(&member.shared_state);
+        let alive_members = Arc::new(move || codeco_actors::acm::clusters::others(&shared_state).alive);
+        let server =
+            crate::kubernetes::Server { client, fleet, own: member.shared_state.own.id, alive_members };
         tokio::spawn(server.keep_serving(stopped.clone()))
     });
     let (api_server, refusals) = serve_api(&member, api, slot, fleet, tokens, stopped.clone())
         .map_err(|e| HubError::Tls(e.to_string()))?;
     let samples = samples(Arc::clone(&member), home, refusals);
     let health = tokio::spawn(serve_health(http, member.readiness.clone(), samples, until(stopped).boxed()));
-    tracing::info!(name = %config.name, address = ?member.commons.address(), api = %api_address,
+    tracing::info!(name = %config.name, address = ?member.shared_state.address(), api = %api_address,
         admin = %admin.display(), "hub runs");
     shutdown.await;
 
@@ -233,7 +235,7 @@ fn build_supervision_tree(
 ) -> Tree {
     let policy = Policy::default();
     let (events, supervision) = mpsc::channel(1_024);
-    let seed = u64::try_from(member.commons.own.id.0 >> 64).unwrap_or(0);
+    let seed = u64::try_from(member.shared_state.own.id.0 >> 64).unwrap_or(0);
     let supervisor = |name: &str, children| SupervisorSpec {
         name: name.to_owned(),
         strategy: Strategy::OneForOne,
@@ -245,17 +247,19 @@ fn build_supervision_tree(
     let (hubs, peers, relays) = (Vec::new(), Vec::new(), Vec::new());
     let links_config =
         LinksConfig { hubs, peers, relays, observer: watcher, membership: config.membership, seed };
-    let (links, links_ref) = links_child(Arc::clone(&member.commons), links_config, policy);
+    let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, policy);
 
     let (home, home_ref) = home_child(&config.state, member, seed, policy);
-    member.commons.router.set_cores(Cores { ledger: None, elector: None, home: Some(home_ref.clone()) });
+    member.shared_state.router.set_cores(Cores { ledger: None, elector: None, home: Some(home_ref.clone()) });
     let (clusters, clusters_ref) = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
         let pace = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
-        let follows =
-            vec![member.commons.subscribe_fleet_changes(), member.commons.sessions.subscribe_changes()];
+        let follows = vec![
+            member.shared_state.subscribe_fleet_changes(),
+            member.shared_state.sessions.subscribe_changes(),
+        ];
         change_driven_child("clusters", policy, pace, follows, move || {
-            update_home(&member.commons, &home);
+            update_home(&member.shared_state, &home);
             async { Ok(()) }.boxed()
         })
     };
@@ -274,7 +278,7 @@ fn build_supervision_tree(
             .boxed()
         })
     };
-    let faults = Faults::new(config.faults, Arc::clone(&member.commons))
+    let faults = Faults::new(config.faults, Arc::clone(&member.shared_state))
         .with("links", panic_by(&links_ref, || LinksMessage::Panic))
         .with("home", panic_by(&home_ref, || CoreMessage::Panic))
         .with("clusters", panic_by(&clusters_ref, || codeco_actors::process::PeriodicMessage::Panic))
@@ -293,11 +297,11 @@ fn build_supervision_tree(
         clock: keys.clock.clone(),
         life: config.certificate_life,
         home: home_ref.clone(),
-        own: member.commons.own.clone(),
+        own: member.shared_state.own.clone(),
         links: links_ref,
     };
     // Cannot fail: this process builds only one tree.
-    let _ = member.commons.inspector.set(Arc::new(inspector));
+    let _ = member.shared_state.inspector.set(Arc::new(inspector));
     let (tokens, _) = tokens_child(member, tokens, policy);
     let acm = supervisor("acm", vec![home, clusters, tokens]);
     let mut children = vec![links, identity, netma, acm.into_child(policy)];
@@ -324,7 +328,7 @@ impl Keys {
             self.admin_file_version.store(version, Ordering::Relaxed);
         }
         self.time.persist_if_due().map_err(|e| e.to_string())?;
-        let statuses = trust_statuses(&member.commons);
+        let statuses = trust_statuses(&member.shared_state);
         if let Some(done) = self.authority.step(&statuses)? {
             member.events.record(NewEvent {
                 kind: EventType::Normal,
@@ -339,11 +343,11 @@ impl Keys {
         if active && self.clock.now() < present.renew_at() {
             return Ok(());
         }
-        let own = &member.commons.own;
+        let own = &member.shared_state.own;
         let renewed =
             identity::renew_own(config, &self.authority, own, &self.clock).map_err(|e| e.to_string())?;
         member.update(|fact| fact.certificate_expires = renewed.validity().not_after);
-        member.commons.transport.renew(renewed.clone());
+        member.shared_state.transport.renew(renewed.clone());
         self.slot.set(renewed);
         Ok(())
     }

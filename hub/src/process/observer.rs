@@ -24,7 +24,8 @@ impl LinksObserver for HubObserver {
             Liveness::Alive | Liveness::Left => EventType::Normal,
             Liveness::Suspect | Liveness::Dead => EventType::Warning,
         };
-        let name = self.member.commons.view(member.id).and_then(|view| view.member().map(|f| f.name.clone()));
+        let name =
+            self.member.shared_state.view(member.id).and_then(|view| view.member().map(|f| f.name.clone()));
         let object = match (member.cluster(), name) {
             (Some(cluster), Some(name)) => format!("{cluster}/{name}"),
             (None, Some(name)) => name,
@@ -50,9 +51,12 @@ impl LinksObserver for HubObserver {
 }
 /// Returns `true` if the hub's views show a member as the lead of its cluster: it describes the cluster under
 /// its own term, and no other member does so under a higher one.
-pub(super) fn leads_its_cluster(commons: &codeco_actors::fabric::SharedState, member: &Identity) -> bool {
+pub(super) fn leads_its_cluster(
+    shared_state: &codeco_actors::fabric::SharedState,
+    member: &Identity,
+) -> bool {
     let Some(cluster) = member.cluster() else { return false };
-    commons.with_views(|views| {
+    shared_state.with_views(|views| {
         let speak = views.iter().filter(|view| view.identity.cluster() == Some(cluster)).filter_map(|view| {
             let fact = view.cluster()?;
             (fact.cluster == *cluster && fact.term.owner == view.identity.id)

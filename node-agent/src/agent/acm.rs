@@ -45,10 +45,12 @@ pub(super) fn children(
     let (clusters, _) = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
         let pace = IntervalBounds { min: Duration::from_millis(100), max: Duration::from_secs(1) };
-        let follows =
-            vec![member.commons.subscribe_fleet_changes(), member.commons.sessions.subscribe_changes()];
+        let follows = vec![
+            member.shared_state.subscribe_fleet_changes(),
+            member.shared_state.sessions.subscribe_changes(),
+        ];
         change_driven_child("clusters", policy, pace, follows, move || {
-            update_home(&member.commons, &home);
+            update_home(&member.shared_state, &home);
             async { Ok(()) }.boxed()
         })
     };
@@ -70,7 +72,7 @@ pub(super) async fn serve(
         .await
         .map_err(|source| AgentError::Api { address, detail: source.to_string() })?;
     publish_api_address(member, listener.local_addr().unwrap_or(address));
-    let slot = member.commons.transport.credentials_slot();
+    let slot = member.shared_state.transport.credentials_slot();
     let fleet =
         Arc::new(MemberFleet { member: Arc::clone(member), home, registrar: None, faults, authority: None });
     serve_api(member, listener, slot, fleet, tokens, stop)

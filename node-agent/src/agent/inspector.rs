@@ -65,7 +65,7 @@ impl Inspector for AgentInspector {
                 let new = after.map_or(tail, |mark| mark.after(&log));
                 Ok([format!("{}\n", LogMark::end_of(&log)).as_bytes(), new].concat())
             }
-            InspectRequest::Exec(replica, step) if from.is_hub() || *from == self.member.commons.own => {
+            InspectRequest::Exec(replica, step) if from.is_hub() || *from == self.member.shared_state.own => {
                 self.exec(&replica, step).await
             }
             InspectRequest::Exec(..) => {
@@ -75,18 +75,20 @@ impl Inspector for AgentInspector {
                 self.faults.panic(&actor, times).map(|()| Vec::new())
             }
             InspectRequest::Apps(after) => {
-                let home = self.member.commons.router.home().ok_or("this member has no home yet")?;
+                let home = self.member.shared_state.router.home().ok_or("this member has no home yet")?;
                 let pages =
                     ask(&home, move |home, _, _| page(home, after)).await.map_err(|e| e.to_string())?;
                 codeco_protocol::wire::encode(&pages).map_err(|e| e.to_string())
             }
             // An operator's request arrives through a hub or this member's own API. The lead forwards
             // `Forget`.
-            InspectRequest::Unenrol { node, forced } if from.is_hub() || *from == self.member.commons.own => {
+            InspectRequest::Unenrol { node, forced }
+                if from.is_hub() || *from == self.member.shared_state.own =>
+            {
                 self.unenrol(node, forced).await
             }
             InspectRequest::Forget(member)
-                if from.is_hub() || *from == self.member.commons.own || self.is_lead(from) =>
+                if from.is_hub() || *from == self.member.shared_state.own || self.is_lead(from) =>
             {
                 self.links
                     .send(LinksMessage::Forget(member))

@@ -118,7 +118,7 @@ fn load_child(
             // uncontended.
             let news = meter.lock().unwrap_or_else(PoisonError::into_inner).sample(wall_now(), &member);
             if let Some(fact) = news {
-                member.commons.publish_fact(&FactKey::Load, Fact::Load(Box::new(fact)));
+                member.shared_state.publish_fact(&FactKey::Load, Fact::Load(Box::new(fact)));
             }
             Ok(())
         }
@@ -145,7 +145,7 @@ impl ModelStore {
     /// reports it, but is not stored.
     fn refresh(&mut self, member: &Member) -> Option<ModelFact> {
         let have = self.best.as_ref().map_or(0, |fact| fact.version);
-        let newer = member.commons.with_views(|views| {
+        let newer = member.shared_state.with_views(|views| {
             let hubs = views.iter().filter(|view| view.identity.is_hub());
             let newest = hubs.filter_map(|view| view.model()).max_by_key(|model| model.version);
             newest.filter(|model| model.version > have).cloned()
@@ -190,7 +190,7 @@ fn pdlc_child(
                     .try_send(CoreMessage::Input(ElectorInput::Clock(codeco_actors::clock::wall_now())));
             } else {
                 // Another node is the lead and publishes this cluster's gate.
-                member.commons.publish(|state| {
+                member.shared_state.publish(|state| {
                     state.remove(&FactKey::Gate);
                 });
             }
@@ -213,7 +213,7 @@ fn advise(
     for (kind, message) in judge.observe(now, &seen, model) {
         record_event(member, kind, message);
     }
-    member.commons.publish_fact(&FactKey::Gate, Fact::Gate(Box::new(judge.fact())));
+    member.shared_state.publish_fact(&FactKey::Gate, Fact::Gate(Box::new(judge.fact())));
     let peaks = judge.peaks(now);
     Advice {
         model: judge.label(),
@@ -225,17 +225,17 @@ fn advise(
 
 /// Collects the load summaries that the nodes of this cluster have published, including this node's.
 fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
-    let commons = &member.commons;
-    let mut loads: Vec<_> = commons.with_views(|views| {
-        let ours = views.iter().filter(|view| view.identity.cluster() == commons.own.cluster());
+    let shared_state = &member.shared_state;
+    let mut loads: Vec<_> = shared_state.with_views(|views| {
+        let ours = views.iter().filter(|view| view.identity.cluster() == shared_state.own.cluster());
         ours.filter_map(|view| {
             let name = view.member().map_or_else(|| view.identity.to_string(), |fact| fact.name.clone());
             Some((view.identity.id, name, view.load()?.clone()))
         })
         .collect()
     });
-    if let Some(Fact::Load(fact)) = commons.own_fact(&FactKey::Load) {
-        loads.push((commons.own.id, member.name.clone(), *fact));
+    if let Some(Fact::Load(fact)) = shared_state.own_fact(&FactKey::Load) {
+        loads.push((shared_state.own.id, member.name.clone(), *fact));
     }
     loads
 }
@@ -247,6 +247,6 @@ fn record_event(member: &Member, kind: EvaluatorNote, message: String) {
         EvaluatorNote::Refused => (EventType::Warning, "ModelRefused"),
         EvaluatorNote::InvalidSummary => (EventType::Warning, "SummaryRefused"),
     };
-    let object = member.commons.own.cluster().map_or_else(String::new, ToString::to_string);
+    let object = member.shared_state.own.cluster().map_or_else(String::new, ToString::to_string);
     member.events.record(NewEvent { kind, reason, object_kind: "Cluster", object, message });
 }

@@ -222,7 +222,7 @@ async fn run_until(
     let samples = samples(Arc::clone(&member), home, energy, refusals);
     let http_stopped = async { drop(http_stopped.await) }.boxed();
     let server = tokio::spawn(serve_health(http, member.readiness.clone(), samples, http_stopped));
-    tracing::info!(name = %config.name, %cluster, address = ?member.commons.address(), "agent runs");
+    tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent runs");
     tokio::select! {
         () = shutdown => {}
         () = leaves.notified() => tracing::info!("an operator has this node stop for good"),
@@ -322,7 +322,7 @@ fn build_supervision_tree(
     let _ = member.hubs.set(config.hubs.clone());
     let policy = Policy::default();
     let (events, supervision) = mpsc::channel(1_024);
-    let seed = u64::try_from(member.commons.own.id.0 >> 64).unwrap_or(0);
+    let seed = u64::try_from(member.shared_state.own.id.0 >> 64).unwrap_or(0);
     let supervisor = |name: &str, strategy, children| SupervisorSpec {
         name: name.to_owned(),
         strategy,
@@ -339,7 +339,7 @@ fn build_supervision_tree(
         membership: config.membership,
         seed,
     };
-    let (links, links_ref) = links_child(Arc::clone(&member.commons), links_config, policy);
+    let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, policy);
 
     let (workloads_spec, workloads_ref) = workloads::workloads_child(workloads, policy);
     let find_lead = {
@@ -353,13 +353,13 @@ fn build_supervision_tree(
         published: std::sync::Mutex::default(),
     };
     let restore = swm::restore_ledger(config, member, workloads, find_lead);
-    let post = Arc::clone(&member.commons.router);
+    let post = Arc::clone(&member.shared_state.router);
     let (ledger, ledger_ref) = core_child(policy, restore, Arc::clone(&post), Arc::new(effects));
     // Set once: this is the only tree of this process.
     let _ = workloads.ledger.set(ledger_ref.clone());
     let node = supervisor("node", Strategy::RestForOne, vec![workloads_spec, ledger]);
 
-    let mut faults = Faults::new(config.faults, Arc::clone(&member.commons))
+    let mut faults = Faults::new(config.faults, Arc::clone(&member.shared_state))
         .with("links", panic_by(&links_ref, || LinksMessage::Panic))
         .with("workloads", panic_by(&workloads_ref, || workloads::WorkloadsMessage::Panic))
         .with("ledger", panic_by(&ledger_ref, || CoreMessage::Panic));
@@ -422,7 +422,7 @@ fn build_supervision_tree(
         leave_requested: Arc::clone(&leaves),
     };
     // Set once, as above.
-    let _ = member.commons.inspector.set(Arc::new(inspector));
+    let _ = member.shared_state.inspector.set(Arc::new(inspector));
 
     let swm = supervisor("swm", Strategy::OneForOne, swm_children);
     let acm = supervisor("acm", Strategy::OneForOne, acm_children);
@@ -471,7 +471,7 @@ fn mdm_child(
             if is_scan_due {
                 let host =
                     tokio::task::spawn_blocking(move || looker.scan()).await.map_err(|e| e.to_string())?;
-                member.commons.publish_fact(&FactKey::Host, Fact::Host(Box::new(host)));
+                member.shared_state.publish_fact(&FactKey::Host, Fact::Host(Box::new(host)));
             }
             Ok(())
         }
@@ -512,7 +512,7 @@ fn identity_child(
             let lead = watcher.lead();
             // The lead may also certify the nodes of its cluster, because no other member could while the
             // hubs are unreachable.
-            let entitled = lead == Some(member.commons.own.id);
+            let entitled = lead == Some(member.shared_state.own.id);
             renewals.tick(&member, lead, entitled).await
         }
         .boxed()

@@ -178,10 +178,10 @@ impl Renewals {
     ) -> Result<(), String> {
         self.time.persist_if_due().map_err(|e| e.to_string())?;
         self.report_clock_change(member);
-        let present = member.commons.transport.credentials();
+        let present = member.shared_state.transport.credentials();
         let now = self.clock.now();
         let due = now >= present.renew_at() || present.ca_key_hash() != self.trust.active();
-        let hub = member.commons.links();
+        let hub = member.shared_state.links();
         let hub = hub.values().find(|linked| linked.connection.identity().is_hub());
         let wants_issuer = entitled && hub.is_some() && self.wants_issuer(now);
         if (due || wants_issuer) && Instant::now() >= self.state().next {
@@ -256,7 +256,7 @@ impl Renewals {
         let request = RenewRequest { signing_request, issuer_request };
         let mut errors = Vec::new();
         for source in self.connected_hubs(member) {
-            match member.commons.transport.renew_at(source.address, source.expected, &request).await {
+            match member.shared_state.transport.renew_at(source.address, source.expected, &request).await {
                 // The hub may not know yet that this node is the lead.
                 Ok(grant) if !due && grant.made_issuer.is_none() => {
                     self.back_off();
@@ -270,7 +270,7 @@ impl Renewals {
             return self.install_grant(member, present, &grant, None, "this node's own issuer");
         }
         // Ask concurrently, so that unresponsive members do not delay the others.
-        let transport = &member.commons.transport;
+        let transport = &member.shared_state.transport;
         let ask =
             |source: RenewalSource| transport.renew_at(source.address, source.expected, &request).boxed();
         let mut asked: FuturesUnordered<_> =
@@ -310,7 +310,7 @@ impl Renewals {
 
     /// Returns the connected hubs.
     fn connected_hubs(&self, member: &Member) -> Vec<RenewalSource> {
-        let links = member.commons.links();
+        let links = member.shared_state.links();
         let hubs = links.values().filter(|linked| linked.connection.identity().is_hub());
         let source = |linked: &codeco_actors::fabric::PeerLink| RenewalSource {
             address: linked.connection.remote_addr(),
@@ -325,8 +325,8 @@ impl Renewals {
     fn fallback_sources(&self, member: &Member, lead: Option<MemberId>) -> Vec<RenewalSource> {
         let Some(cluster) = self.cluster.clone() else { return Vec::new() };
         let node = ExpectedPeer::NodeOf(cluster);
-        let links = member.commons.links();
-        let mut addresses: Vec<(SocketAddr, ExpectedPeer)> = member.commons.with_views(|views| {
+        let links = member.shared_state.links();
+        let mut addresses: Vec<(SocketAddr, ExpectedPeer)> = member.shared_state.with_views(|views| {
             let certify = views.iter().filter(|view| {
                 let lead = lead == Some(view.identity.id);
                 lead || view.certificate().is_some_and(|fact| fact.issuer.is_some())
@@ -382,7 +382,7 @@ impl Renewals {
         }
         let expires = fresh.validity().not_after;
         self.clock.raise_floor(fresh.validity().not_before);
-        member.commons.transport.renew(fresh);
+        member.shared_state.transport.renew(fresh);
         member.update(|fact| fact.certificate_expires = expires);
         let now = self.clock.now();
         {

@@ -46,7 +46,7 @@ pub(super) fn restore_ledger(
 ) -> Restore<Ledger> {
     let path = config.state.join("ledger.journal");
     let ledger_config = LedgerConfig {
-        id: member.commons.own.id,
+        id: member.shared_state.own.id,
         name: config.name.clone(),
         labels: node_labels(config),
         power: config.power,
@@ -85,7 +85,7 @@ pub(super) fn restore_elector(
     cluster: &ClusterName,
 ) -> Restore<Elector> {
     let path = config.state.join(ELECTION_JOURNAL);
-    let own = member.commons.own.id;
+    let own = member.shared_state.own.id;
     let mut lead_config = LeadConfig::new(own, cluster.clone(), config.lease);
     lead_config.uplink = config.uplink;
     lead_config.moves_per_second = config.moves_per_second;
@@ -202,9 +202,9 @@ impl Effects<Ledger> for LedgerEffects {
         for fact in news.iter().filter_map(|(_, fact)| fact.as_ref()) {
             self.member.learn_app(fact.replica.app, &fact.app);
         }
-        let news = self.member.commons.publish(|state| published.publish(state, news));
+        let news = self.member.shared_state.publish(|state| published.publish(state, news));
         if news {
-            self.member.commons.flush_facts_soon();
+            self.member.shared_state.flush_facts_soon();
         }
     }
 }
@@ -307,7 +307,7 @@ impl Effects<Elector> for ElectorEffects {
         let now = boot_now();
         let office = elector.elected_lead();
         if self.elector_status.set(office.map(Lead::term), elector.peers().collect()) {
-            self.member.commons.notify_fleet_change();
+            self.member.shared_state.notify_fleet_change();
         }
         match office {
             // A lead whose lease has expired publishes nothing. Other members see its last facts together
@@ -332,7 +332,7 @@ impl Effects<Elector> for ElectorEffects {
                 if let Some(office) = self.workloads.lead_scheduler.get() {
                     office.set(None);
                 }
-                self.member.commons.publish(|state| {
+                self.member.shared_state.publish(|state| {
                     for key in &FactKey::OF_A_LEAD {
                         state.remove(key);
                     }
@@ -389,16 +389,16 @@ impl ElectorEffects {
         if let Some(office) = self.workloads.lead_scheduler.get() {
             office.set(Some(&fact).filter(|fact| fact.ready));
         }
-        let commons = &self.member.commons;
-        let before = commons.own_fact(&FactKey::Cluster);
+        let shared_state = &self.member.shared_state;
+        let before = shared_state.own_fact(&FactKey::Cluster);
         let known = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
-        commons.publish_fact(&FactKey::Cluster, Fact::Cluster(Box::new(fact)));
+        shared_state.publish_fact(&FactKey::Cluster, Fact::Cluster(Box::new(fact)));
         if !known {
             // Publish at once: members have no lead until they receive this fact.
-            commons.flush_facts();
+            shared_state.flush_facts();
         }
         let Some(fact) = electorate_fact(lead, elector, now) else { return };
-        self.member.commons.publish_fact(&FactKey::Electorate, Fact::Electorate(Box::new(fact)));
+        self.member.shared_state.publish_fact(&FactKey::Electorate, Fact::Electorate(Box::new(fact)));
         self.publish_brake(lead);
     }
 
@@ -406,7 +406,7 @@ impl ElectorEffects {
         let mut braked = self.braked.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(brake) = lead.brake() else {
             if braked.take().is_some() {
-                self.member.commons.publish(|state| {
+                self.member.shared_state.publish(|state| {
                     state.remove(&FactKey::Brake);
                 });
             }
@@ -418,14 +418,16 @@ impl ElectorEffects {
         };
         *braked = Some((brake.since, since));
         let fact = brake_fact(lead, brake.missing, brake.held, since);
-        self.member.commons.publish_fact(&FactKey::Brake, Fact::Brake(Box::new(fact)));
+        self.member.shared_state.publish_fact(&FactKey::Brake, Fact::Brake(Box::new(fact)));
     }
 }
 
 fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> NewEvent {
     let name = |id: MemberId| {
-        let view = member.commons.view(id).and_then(|view| view.member().map(|fact| fact.name.clone()));
-        view.unwrap_or_else(|| if id == member.commons.own.id { member.name.clone() } else { id.to_string() })
+        let view = member.shared_state.view(id).and_then(|view| view.member().map(|fact| fact.name.clone()));
+        view.unwrap_or_else(|| {
+            if id == member.shared_state.own.id { member.name.clone() } else { id.to_string() }
+        })
     };
     let voters = |electorate: &Electorate| {
         let names: Vec<String> = electorate.voters().map(|(voter, _)| name(voter.member)).collect();

@@ -85,7 +85,7 @@ impl AgentWatcher {
 
     /// Returns the cluster's electorate, as published by the lead with the highest term.
     fn electorate(&self) -> Option<(Term, Electorate)> {
-        self.member.commons.with_views(|views| gossiped_electorate(views, &self.cluster))
+        self.member.shared_state.with_views(|views| gossiped_electorate(views, &self.cluster))
     }
 }
 
@@ -103,15 +103,15 @@ pub(super) fn remembered_peers(config: &AgentConfig) -> Vec<SocketAddr> {
 impl AgentWatcher {
     /// Returns the highest term in which any member claims to lead this cluster.
     fn highest_published_term(&self) -> Option<Term> {
-        self.member.commons.with_views(|views| gossiped_term(views, &self.cluster))
+        self.member.shared_state.with_views(|views| gossiped_term(views, &self.cluster))
     }
 }
 
 impl LinksObserver for AgentWatcher {
     /// Returns the member that claims to lead this cluster in the highest known term.
     fn lead(&self) -> Option<MemberId> {
-        let (own, office) = (self.member.commons.own.id, self.elector_status.leading_term());
-        let number = self.member.commons.fleet_change_count();
+        let (own, office) = (self.member.shared_state.own.id, self.elector_status.leading_term());
+        let number = self.member.shared_state.fleet_change_count();
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.checked_version != Some(number) {
             known.term = known.term.max(self.highest_published_term());
@@ -132,7 +132,8 @@ impl LinksObserver for AgentWatcher {
             Liveness::Alive | Liveness::Left => EventType::Normal,
             Liveness::Suspect | Liveness::Dead => EventType::Warning,
         };
-        let name = self.member.commons.view(member.id).and_then(|view| view.member().map(|f| f.name.clone()));
+        let name =
+            self.member.shared_state.view(member.id).and_then(|view| view.member().map(|f| f.name.clone()));
         self.member.events.record(NewEvent {
             kind,
             reason: "MemberChanged",
@@ -193,14 +194,14 @@ pub(super) fn follow_lead(
     let (ledger, elector) = (ledger.clone(), elector.clone());
     let last_sent = Arc::new(Mutex::new(None));
     let interval = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
-    let follows = vec![member.commons.subscribe_fleet_changes()];
+    let follows = vec![member.shared_state.subscribe_fleet_changes()];
     change_driven_child("follow-lead", policy, interval, follows, move || {
         let (watcher, member) = (Arc::clone(&watcher), Arc::clone(&member));
         let (ledger, elector, last_sent) = (ledger.clone(), elector.clone(), Arc::clone(&last_sent));
         async move {
             let lead = watcher.lead();
             if let Some(lead) = lead {
-                member.commons.router.set_lead(lead);
+                member.shared_state.router.set_lead(lead);
             }
             if member.fact().lead != lead
                 && lead

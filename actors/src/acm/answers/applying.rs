@@ -31,15 +31,15 @@ impl MemberFleet {
 
     /// Returns warnings about fields that have no effect in this fleet and values that are probably mistakes.
     pub(super) fn warnings(&self, app: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
-        let (commons, mut warnings) = (&self.member.commons, without_effect(app, resolved));
+        let (shared_state, mut warnings) = (&self.member.shared_state, without_effect(app, resolved));
         let has = |view: &View, fact: &str, value: &str| {
             view.host().is_some_and(|host| {
                 host.found.iter().any(|found| (found.0.as_str(), found.1.as_str()) == (fact, value))
             })
         };
-        let own = commons.own_view(boot_now());
+        let own = shared_state.own_view(boot_now());
         // `None` if no node has the runtime `process`; otherwise true if all such nodes can enforce limits.
-        let limits = commons.with_views(|views| {
+        let limits = shared_state.with_views(|views| {
             let plain = views.iter().chain([&own]).filter(|view| has(view, "runtime", "process"));
             plain.map(|view| has(view, "limits", "cgroup")).min()
         });
@@ -50,7 +50,7 @@ impl MemberFleet {
     /// Returns the list of nodes if this application needs it: the home may not have tracked nodes so far.
     pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<ReportedNode>> {
         let needs = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
-        needs.then(|| crate::acm::clusters::nodes(&self.member.commons))
+        needs.then(|| crate::acm::clusters::nodes(&self.member.shared_state))
     }
 
     pub(super) async fn apply_one(&self, app: &CodecoApp) -> Result<Applied, ApiError> {

@@ -80,8 +80,8 @@ fn authority_of(fact: &CertificateFact) -> Option<KeyHash> {
 }
 
 /// Returns the trust status that each member has published.
-pub fn trust_statuses(commons: &SharedState) -> BTreeMap<MemberId, TrustStatus> {
-    commons.with_views(|views| {
+pub fn trust_statuses(shared_state: &SharedState) -> BTreeMap<MemberId, TrustStatus> {
+    shared_state.with_views(|views| {
         let published = views.iter().filter_map(|view| {
             let fact = view.certificate()?;
             Some((view.identity.id, TrustStatus { trust: fact.trust, authority: authority_of(fact)? }))
@@ -91,7 +91,7 @@ pub fn trust_statuses(commons: &SharedState) -> BTreeMap<MemberId, TrustStatus> 
 }
 
 /// Returns a node's conditions that concern its identity: revocation and a wrong wall clock.
-pub(super) fn conditions(commons: &SharedState, view: &View) -> Vec<Condition> {
+pub(super) fn conditions(shared_state: &SharedState, view: &View) -> Vec<Condition> {
     let mut conditions = Vec::new();
     let mut add = |kind: &str, reason: &str, message: &str, since| {
         conditions.push(Condition {
@@ -104,7 +104,7 @@ pub(super) fn conditions(commons: &SharedState, view: &View) -> Vec<Condition> {
     };
     let fact = view.certificate();
     let chain = fact.and_then(chain_summary);
-    let trust = commons.transport.trust();
+    let trust = shared_state.transport.trust();
     let revoked = trust.is_member_revoked(view.identity.id)
         || chain.as_ref().is_some_and(|chain| trust.revoked(chain).is_some());
     if revoked {
@@ -126,15 +126,15 @@ pub(super) fn conditions(commons: &SharedState, view: &View) -> Vec<Condition> {
 
 impl MemberFleet {
     pub(super) fn trust(&self) -> &Trust {
-        self.member.commons.transport.trust()
+        self.member.shared_state.transport.trust()
     }
 
     /// Returns `CLUSTER/NODE`, the name of a hub, or else the identity.
     fn display_name(&self, identity: &Identity) -> String {
-        let name = if *identity == self.member.commons.own {
+        let name = if *identity == self.member.shared_state.own {
             Some(self.member.name.clone())
         } else {
-            let view = self.member.commons.view(identity.id);
+            let view = self.member.shared_state.view(identity.id);
             view.and_then(|view| view.member().map(|fact| fact.name.clone()))
         };
         match (identity.cluster(), name) {
@@ -177,9 +177,10 @@ impl MemberFleet {
 
     /// Lists all known certificates, sorted by member.
     pub(super) fn certs_now(&self, filter: &Filter) -> List<CertView> {
-        let (commons, now) = (&self.member.commons, self.member.commons.transport.clock().now());
+        let (shared_state, now) =
+            (&self.member.shared_state, self.member.shared_state.transport.clock().now());
         let mut by_member: BTreeMap<MemberId, CertView> = BTreeMap::new();
-        let views: Vec<(Identity, CertificateFact)> = commons.with_views(|views| {
+        let views: Vec<(Identity, CertificateFact)> = shared_state.with_views(|views| {
             views.iter().filter_map(|v| Some((v.identity.clone(), v.certificate()?.clone()))).collect()
         });
         let mut identities: BTreeMap<MemberId, Identity> = BTreeMap::new();
@@ -207,14 +208,14 @@ impl MemberFleet {
                 trust: 0,
             });
         }
-        let own = commons.own.clone();
-        let credentials = commons.transport.credentials();
+        let own = shared_state.own.clone();
+        let credentials = shared_state.transport.credentials();
         let fact = CertificateFact {
             chain: credentials.chain().iter().map(|der| der.to_vec()).collect(),
             renewals: 0,
             renewed: None,
             issuer: None,
-            clock_unknown: commons.transport.clock().is_behind(),
+            clock_unknown: shared_state.transport.clock().is_behind(),
             trust: self.trust().version(),
         };
         by_member.extend(self.cert(&own, &fact, now).map(|cert| (own.id, cert)));
@@ -231,7 +232,7 @@ impl MemberFleet {
     /// Resolves the target of a revocation: a member by name or id, or a certificate by serial number.
     fn resolve_target(&self, target: &str) -> Result<(RevocationTarget, String), ApiError> {
         let certs = self.certs_now(&Filter::default()).items;
-        let own = self.member.commons.own.id;
+        let own = self.member.shared_state.own.id;
         let by_name: Vec<&CertView> =
             certs.iter().filter(|cert| cert.member == target || cert.id.to_string() == target).collect();
         let not_own = |id: MemberId| {
@@ -324,7 +325,7 @@ impl MemberFleet {
 
     pub(super) fn ca_now(&self) -> CaView {
         let list = self.trust().list();
-        let statuses = trust_statuses(&self.member.commons);
+        let statuses = trust_statuses(&self.member.shared_state);
         let authority = self.authority.as_ref();
         let awaited = authority.map(|authority| authority.awaited(&statuses)).unwrap_or_default();
         let handover = authority.map_or(Handover::None, |authority| authority.handover());

@@ -25,7 +25,7 @@ const SKEW_MS: (i64, i64) = (1_000, 60_000);
 impl MemberFleet {
     /// Returns the display name of this member.
     pub(super) fn own_name(&self) -> String {
-        match self.member.commons.own.cluster() {
+        match self.member.shared_state.own.cluster() {
             Some(cluster) => format!("{cluster}/{}", self.member.name),
             None => self.member.name.clone(),
         }
@@ -33,9 +33,10 @@ impl MemberFleet {
 
     /// Returns `true` if the filter includes this member.
     fn includes_self(&self, filter: &Filter) -> bool {
-        let cluster = filter.cluster.as_ref().is_none_or(|c| self.member.commons.own.cluster() == Some(c));
+        let cluster =
+            filter.cluster.as_ref().is_none_or(|c| self.member.shared_state.own.cluster() == Some(c));
         let node = filter.node.as_ref().is_none_or(|n| n.as_str() == self.member.name);
-        cluster && node && (filter.node.is_none() || self.member.commons.own.cluster().is_some())
+        cluster && node && (filter.node.is_none() || self.member.shared_state.own.cluster().is_some())
     }
 
     /// Returns the links as measured at their source, and estimates for pairs that were never measured.
@@ -64,24 +65,26 @@ impl MemberFleet {
 
     /// Returns the members that are alive, with their published network coordinates.
     fn places(&self, filter: &Filter) -> Vec<MemberLocation> {
-        let (commons, now) = (&self.member.commons, boot_now());
+        let (shared_state, now) = (&self.member.shared_state, boot_now());
         let own = MemberLocation {
             name: self.own_name(),
             point: Some(self.member.network.coordinate()),
             age_ms: 0,
             wanted: self.includes_self(filter),
         };
-        let mut places = commons.with_views(|views| {
+        let mut places = shared_state.with_views(|views| {
             let others = views.iter().filter_map(|view| {
                 let name = &view.member()?.name;
                 let cluster = view.identity.cluster();
-                let lives =
-                    matches!(commons.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect));
+                let lives = matches!(
+                    shared_state.liveness(view.identity.id),
+                    Some(Liveness::Alive | Liveness::Suspect)
+                );
                 let wanted = filter.cluster.as_ref().is_none_or(|c| cluster == Some(c))
                     && filter.node.as_ref().is_none_or(|n| cluster.is_some() && n.as_str() == name.as_str());
                 lives.then(|| MemberLocation {
                     name: cluster.map_or_else(|| name.clone(), |c| format!("{c}/{name}")),
-                    point: commons.point(view.identity.id),
+                    point: shared_state.point(view.identity.id),
                     age_ms: view.age(now).0 / 1_000,
                     wanted,
                 })
@@ -109,7 +112,7 @@ impl MemberFleet {
         let mut questions = Vec::new();
         for node in self.nodes_now(filter) {
             let name = format!("{}/{}", node.cluster, node.name);
-            match self.member.commons.link(node.id) {
+            match self.member.shared_state.link(node.id) {
                 _ if name == own => {}
                 Some(link) => questions.push(ask_for_check_up(link, name)),
                 None => warnings.push(format!("node {name} is not connected: not included")),
@@ -128,8 +131,8 @@ impl MemberFleet {
 
     /// Returns the addresses of the known hubs, including this member if it is one.
     fn hub_addresses(&self) -> Vec<String> {
-        let commons = &self.member.commons;
-        let own = commons.own.is_hub().then(|| commons.address()).flatten();
+        let shared_state = &self.member.shared_state;
+        let own = shared_state.own.is_hub().then(|| shared_state.address()).flatten();
         let configured = self.member.hubs.get().into_iter().flatten().copied();
         let mut all: Vec<String> = own.into_iter().chain(configured).map(|a| a.to_string()).collect();
         all.sort();
@@ -147,7 +150,7 @@ impl MemberFleet {
             return self.faults.inject(fault).map_err(refused);
         }
         let (id, name) = self.find_node(&member)?;
-        let link = self.member.commons.link(id);
+        let link = self.member.shared_state.link(id);
         let Some(link) = link else {
             return Err(refused(format!(
                 "node {name} is not connected; a fault of its network ends by itself"
@@ -193,9 +196,9 @@ impl MemberFleet {
     /// Finds a node or a hub by name.
     fn find_member(&self, name: &str) -> Result<MemberId, ApiError> {
         if name == self.member.name || name == self.own_name() {
-            return Ok(self.member.commons.own.id);
+            return Ok(self.member.shared_state.own.id);
         }
-        let hub = self.member.commons.with_views(|views| {
+        let hub = self.member.shared_state.with_views(|views| {
             let mut hubs = views.iter().filter(|view| view.identity.is_hub());
             hubs.find(|view| view.member().is_some_and(|fact| fact.name == name)).map(|view| view.identity.id)
         });

@@ -20,7 +20,7 @@ impl MemberFleet {
             let message = "founds: found true for a hub, expected a node of a cluster".to_owned();
             return refused(None, message, "leave it out; no token was made");
         };
-        let has_lead = self.member.commons.with_views(|views| {
+        let has_lead = self.member.shared_state.with_views(|views| {
             let mut leads = views
                 .iter()
                 .filter(|view| view.identity.cluster() == Some(cluster) && view.cluster().is_some());
@@ -46,7 +46,7 @@ impl MemberFleet {
     ) -> Result<(), ApiError> {
         let object = format!("node/{cluster}/{node}");
         let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
-        let (version, term) = self.member.commons.with_views(|views| {
+        let (version, term) = self.member.shared_state.with_views(|views| {
             let of_cluster = views.iter().filter(|view| view.identity.cluster() == Some(cluster));
             of_cluster.fold((0, Term::default()), |(version, term), view| {
                 let voters = view.electorate().map_or(0, |fact| fact.version);
@@ -54,7 +54,7 @@ impl MemberFleet {
                 (version.max(voters), term.max(led.unwrap_or_default()))
             })
         });
-        let link = self.member.commons.link(id);
+        let link = self.member.shared_state.link(id);
         let unreachable = |why: String| {
             let next = "nothing is known to have changed: connect the node, and give the order again";
             Err(error(503, codes::NODE_UNREACHABLE, Some(object.clone()), why, next))

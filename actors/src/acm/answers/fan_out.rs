@@ -27,16 +27,16 @@ impl MemberFleet {
         filter: &Filter,
     ) -> Result<(Vec<AppSnapshot>, Vec<String>), ApiError> {
         let mut apps = self.apps_now().await?;
-        let (commons, now) = (&self.member.commons, boot_now());
-        let homes: Vec<(Identity, String, Vec<AppFact>)> = commons.with_views(|views| {
+        let (shared_state, now) = (&self.member.shared_state, boot_now());
+        let homes: Vec<(Identity, String, Vec<AppFact>)> = shared_state.with_views(|views| {
             let with_apps = views.iter().filter(|view| view.apps().next().is_some());
             with_apps
                 .map(|view| (view.identity.clone(), display_name(view), view.apps().cloned().collect()))
                 .collect()
         });
         let asked = homes.into_iter().map(|(identity, name, facts)| async move {
-            let age = commons.view(identity.id).map_or(0, |view| view.age(now).0 / 1_000_000);
-            let answer = match commons.link(identity.id) {
+            let age = shared_state.view(identity.id).map_or(0, |view| view.age(now).0 / 1_000_000);
+            let answer = match shared_state.link(identity.id) {
                 Some(link) => ask_apps(&link).await,
                 None => Err(format!("is not connected, and was last heard {age} s ago")),
             };
@@ -45,12 +45,12 @@ impl MemberFleet {
         let mut warnings = Vec::new();
         let mut backups: BTreeMap<AppUid, (AppSnapshot, String)> = BTreeMap::new();
         let mut missing = Vec::new();
-        let mut answered: BTreeSet<MemberId> = BTreeSet::from([commons.own.id]);
+        let mut answered: BTreeSet<MemberId> = BTreeSet::from([shared_state.own.id]);
         let local_backups = ask(&self.home, |home, _, _| {
             home.backups().filter_map(|(uid, copy)| Some((uid, copy.app(uid)?))).collect::<Vec<_>>()
         });
         let here = (
-            commons.own.clone(),
+            shared_state.own.clone(),
             self.member.name.clone(),
             Vec::new(),
             Ok(local_backups.await.unwrap_or_default()),
@@ -113,10 +113,10 @@ impl MemberFleet {
         let mut warnings = Vec::new();
         let mut questions = Vec::new();
         for node in self.nodes_now(filter) {
-            if node.id == self.member.commons.own.id {
+            if node.id == self.member.shared_state.own.id {
                 continue;
             }
-            match self.member.commons.link(node.id) {
+            match self.member.shared_state.link(node.id) {
                 Some(link) => questions.push(ask_one(link, node, &request)),
                 None => warnings
                     .push(format!("node {}/{} is not connected: not included", node.cluster, node.name)),
@@ -164,22 +164,23 @@ impl MemberFleet {
         id: MemberId,
         request: InspectRequest,
     ) -> Result<Vec<u8>, InspectError> {
-        let commons = &self.member.commons;
-        if id == commons.own.id {
-            let inspector = commons
+        let shared_state = &self.member.shared_state;
+        if id == shared_state.own.id {
+            let inspector = shared_state
                 .inspector
                 .get()
                 .ok_or_else(|| InspectError::Unreachable("is still starting".into()))?;
-            return inspector.answer(&commons.own, request).await.map_err(InspectError::Refused);
+            return inspector.answer(&shared_state.own, request).await.map_err(InspectError::Refused);
         }
-        let link = commons.link(id).ok_or_else(|| InspectError::Unreachable("is not connected".into()))?;
+        let link =
+            shared_state.link(id).ok_or_else(|| InspectError::Unreachable("is not connected".into()))?;
         inspect(&link, &request).await
     }
 
     /// Returns this member's own `items` with fleet-wide names, or nothing if the filter excludes this
     /// member.
     pub(super) fn local_items<T: QualifyNames>(&self, filter: &Filter, mut items: Vec<T>) -> Vec<T> {
-        match self.member.commons.own.cluster() {
+        match self.member.shared_state.own.cluster() {
             None if filter.cluster.is_none() && filter.node.is_none() => items,
             None => Vec::new(),
             Some(cluster) => {

@@ -68,11 +68,11 @@ impl MemberFleet {
     }
 
     pub(super) fn nodes_now(&self, filter: &Filter) -> Vec<NodeView> {
-        let (commons, now) = (&self.member.commons, boot_now());
-        let own = commons.own_view(now);
-        let mut nodes: Vec<NodeView> = commons.with_views(|views| {
+        let (shared_state, now) = (&self.member.shared_state, boot_now());
+        let own = shared_state.own_view(now);
+        let mut nodes: Vec<NodeView> = shared_state.with_views(|views| {
             let all = views.iter().chain(std::iter::once(&own));
-            all.filter_map(|view| node_view(commons, view, now)).collect()
+            all.filter_map(|view| node_view(shared_state, view, now)).collect()
         });
         nodes.retain(|node| {
             filter.cluster.as_ref().is_none_or(|cluster| node.cluster == *cluster)
@@ -86,8 +86,8 @@ impl MemberFleet {
     /// identity.
     pub(super) fn member_names(&self) -> BTreeMap<String, String> {
         let identity = |identity: &Identity| identity.to_string().trim_start_matches('/').to_owned();
-        let own = [(identity(&self.member.commons.own), self.member.name.clone())];
-        let names = self.member.commons.with_views(|views| {
+        let own = [(identity(&self.member.shared_state.own), self.member.name.clone())];
+        let names = self.member.shared_state.with_views(|views| {
             let named = views.iter().filter_map(|view| {
                 let name = &view.member()?.name;
                 let full = view.identity.cluster().map_or(name.clone(), |c| format!("{c}/{name}"));
@@ -175,7 +175,7 @@ fn list_with_warnings<T>(kind: &str, items: Vec<T>, warnings: Vec<String>) -> Li
 impl Fleet for MemberFleet {
     async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError> {
         let (apps, warnings) = self.all_apps(&filter).await?;
-        let copies = Copies::of(&self.member.commons, boot_now());
+        let copies = Copies::of(&self.member.shared_state, boot_now());
         let views = apps
             .iter()
             .filter(|snapshot| matches(&filter, snapshot))
@@ -278,7 +278,7 @@ impl Fleet for MemberFleet {
 
     async fn replicas(&self, filter: Filter) -> Result<List<ReplicaView>, ApiError> {
         let (apps, warnings) = self.all_apps(&filter).await?;
-        let copies = Copies::of(&self.member.commons, boot_now());
+        let copies = Copies::of(&self.member.shared_state, boot_now());
         let mut rows: Vec<ReplicaView> = apps
             .iter()
             .filter(|snapshot| matches(&filter, snapshot))
@@ -315,7 +315,7 @@ impl Fleet for MemberFleet {
 
     async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError> {
         let nodes = self.nodes_now(&Filter::default());
-        let mut clusters = cluster_views(&self.member.commons, &nodes, boot_now());
+        let mut clusters = cluster_views(&self.member.shared_state, &nodes, boot_now());
         clusters.retain(|cluster| filter.cluster.as_ref().is_none_or(|name| cluster.name == *name));
         let drained =
             self.read_home(|home| home.drained().cloned().collect::<Vec<_>>()).await.unwrap_or_default();
@@ -377,7 +377,8 @@ impl Fleet for MemberFleet {
     }
 
     async fn models(&self, filter: Filter) -> Result<List<ModelView>, ApiError> {
-        let mut rows = crate::pdlc::views::model_views(&self.member.commons, &self.member.name, boot_now());
+        let mut rows =
+            crate::pdlc::views::model_views(&self.member.shared_state, &self.member.name, boot_now());
         rows.retain(|row| filter.cluster.is_none() || row.cluster == filter.cluster);
         Ok(List::new("Model", rows))
     }
@@ -452,7 +453,8 @@ impl Fleet for MemberFleet {
         });
         let failed = |e: String| error(503, codes::TOKEN_NOT_MADE, None, e, "no token was made; try again");
         let token = made.await.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
-        let hubs = self.member.commons.address().map(|address| address.to_string()).into_iter().collect();
+        let hubs =
+            self.member.shared_state.address().map(|address| address.to_string()).into_iter().collect();
         Ok(NewToken { token: token.to_text(), expires_at: token.expires.0, hubs })
     }
 
@@ -480,7 +482,7 @@ impl Fleet for MemberFleet {
             return self.faults.panic(&actor, times).map_err(refused);
         }
         let (id, name) = self.find_node(&member)?;
-        let link = self.member.commons.link(id);
+        let link = self.member.shared_state.link(id);
         let Some(link) = link else { return Err(refused(format!("node {name} is not connected"))) };
         let request = InspectRequest::Panic { actor: actor.clone(), times };
         inspect(&link, &request).await.map(|_| ()).map_err(|e| refused(format!("node {name}: {e}")))

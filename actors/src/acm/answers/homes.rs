@@ -18,8 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl MemberFleet {
     /// Fails if this member is not the home of the name and another member is, or was until it vanished.
     pub(super) async fn ensure_owned(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
-        let (own, began) = (self.member.commons.own.id, Instant::now());
-        let claims: Vec<_> = self.member.commons.with_views(|views| {
+        let (own, began) = (self.member.shared_state.own.id, Instant::now());
+        let claims: Vec<_> = self.member.shared_state.with_views(|views| {
             let facts = views.iter().flat_map(|view| view.apps().map(move |app| (view.identity.id, app)));
             let named = facts.filter(|(_, app)| app.namespace == *namespace && app.name == *name);
             // A keeper's claim is used only if there is no view of the home: the backup may have outlived a
@@ -81,7 +81,7 @@ impl MemberFleet {
                 next,
             )
         };
-        if !self.member.commons.own.is_hub() {
+        if !self.member.shared_state.own.is_hub() {
             return Err(refused("only hubs take applications over", "ask a hub"));
         }
         let filter =
@@ -108,7 +108,7 @@ impl MemberFleet {
     }
 
     fn other_home_error(&self, namespace: &Namespace, name: &AppName, home: MemberId) -> ApiError {
-        let view = self.member.commons.view(home);
+        let view = self.member.shared_state.view(home);
         let at = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), display_name);
         let api = view
             .and_then(|view| view.api())

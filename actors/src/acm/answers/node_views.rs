@@ -17,17 +17,21 @@ use crate::clock::wall_now;
 use crate::fabric::SharedState;
 
 /// Returns the liveness of a member. This member itself is always alive.
-pub(super) fn liveness(commons: &SharedState, view: &View) -> Option<Liveness> {
-    if view.identity == commons.own { Some(Liveness::Alive) } else { commons.liveness(view.identity.id) }
+pub(super) fn liveness(shared_state: &SharedState, view: &View) -> Option<Liveness> {
+    if view.identity == shared_state.own {
+        Some(Liveness::Alive)
+    } else {
+        shared_state.liveness(view.identity.id)
+    }
 }
 
 /// Builds the API view of a node from the node's own report, including the age of that report.
-pub(super) fn node_view(commons: &SharedState, view: &View, now: BootTime) -> Option<NodeView> {
+pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) -> Option<NodeView> {
     let cluster = view.identity.cluster()?.clone();
     let member = view.member()?;
     let name = NodeName::new(member.name.clone()).ok()?;
     let age_ms = view.age(now).0 / 1_000;
-    let liveness = liveness(commons, view);
+    let liveness = liveness(shared_state, view);
     let status = match liveness {
         Some(Liveness::Alive | Liveness::Suspect) if member.cut_off => NodeStatus::CutOff,
         Some(Liveness::Alive | Liveness::Suspect) if member.node.is_none() => NodeStatus::Joining,
@@ -67,7 +71,7 @@ pub(super) fn node_view(commons: &SharedState, view: &View, now: BootTime) -> Op
             last_transition_time: member.certificate_expires,
         });
     }
-    conditions.extend(super::certs::conditions(commons, view));
+    conditions.extend(super::certs::conditions(shared_state, view));
     conditions.extend(facts.and_then(|facts| maintenance_condition(facts, &cluster, member.started)));
     conditions.extend(facts.and_then(|facts| full_condition(facts, member.started)));
     Some(NodeView {
@@ -127,10 +131,14 @@ pub(super) fn cordon_condition(kind: &str, place: &str, since: WallTime) -> Cond
 }
 
 /// Builds the API views of all clusters, including those of which only nodes are known and no lead.
-pub(super) fn cluster_views(commons: &SharedState, nodes: &[NodeView], now: BootTime) -> Vec<ClusterView> {
+pub(super) fn cluster_views(
+    shared_state: &SharedState,
+    nodes: &[NodeView],
+    now: BootTime,
+) -> Vec<ClusterView> {
     let mut rows: BTreeMap<ClusterName, ClusterView> = BTreeMap::new();
-    let own = commons.own_view(now);
-    commons.with_views(|views| {
+    let own = shared_state.own_view(now);
+    shared_state.with_views(|views| {
         for view in views.iter().chain(std::iter::once(&own)) {
             let Some(fact) = view.cluster() else { continue };
             if view.identity.cluster() != Some(&fact.cluster)
@@ -138,7 +146,7 @@ pub(super) fn cluster_views(commons: &SharedState, nodes: &[NodeView], now: Boot
             {
                 continue;
             }
-            let alive = matches!(liveness(commons, view), Some(Liveness::Alive | Liveness::Suspect));
+            let alive = matches!(liveness(shared_state, view), Some(Liveness::Alive | Liveness::Suspect));
             let status = match (alive, fact.ready && fact.nodes_ready == fact.nodes) {
                 (false, _) => ClusterStatus::NoLead,
                 (true, true) => ClusterStatus::Ready,

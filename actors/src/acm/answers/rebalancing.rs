@@ -23,10 +23,10 @@ impl MemberFleet {
                 "ask again when `codeco get clusters` shows a lead; what may have begun goes on by itself";
             error(503, codes::NODE_UNREACHABLE, object.clone(), message, next)
         };
-        let commons = &self.member.commons;
-        let has_members =
-            commons.with_views(|views| views.iter().any(|view| view.identity.cluster() == Some(&cluster)));
-        if commons.own.cluster() != Some(&cluster) && !has_members {
+        let shared_state = &self.member.shared_state;
+        let has_members = shared_state
+            .with_views(|views| views.iter().any(|view| view.identity.cluster() == Some(&cluster)));
+        if shared_state.own.cluster() != Some(&cluster) && !has_members {
             let message = format!("cluster {cluster} is not known here");
             return Err(error(
                 404,

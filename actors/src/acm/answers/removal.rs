@@ -46,7 +46,7 @@ impl MemberFleet {
             error(409, codes::NODE_NOT_FORGOTTEN, object.clone(), format!("node {name}: {why}"), next)
         };
         let stop = "stop its agent first, and let it be missed; nothing was changed";
-        if matches!(self.member.commons.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
+        if matches!(self.member.shared_state.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
             return Err(refused("it still answers".into(), stop));
         }
         let lead = self.lead_of(cluster).ok_or_else(|| {
@@ -80,7 +80,7 @@ impl MemberFleet {
             }
         }
         // This member goes last, because names are resolved here.
-        if let Err(why) = self.ask_member(self.member.commons.own.id, InspectRequest::Forget(id)).await {
+        if let Err(why) = self.ask_member(self.member.shared_state.own.id, InspectRequest::Forget(id)).await {
             warnings.push(format!("this member itself {why}"));
         }
         Ok(warnings)
@@ -89,11 +89,12 @@ impl MemberFleet {
     /// Removes all nodes of a cluster. No lead is left to unenrol them, so the other members just forget
     /// them.
     pub(super) async fn forget_all_of(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {
-        let (commons, object) = (&self.member.commons, Some(format!("cluster/{cluster}")));
+        let (shared_state, object) = (&self.member.shared_state, Some(format!("cluster/{cluster}")));
         let (gone, others): (Vec<_>, Vec<_>) =
             self.nodes_now(&Filter::default()).into_iter().partition(|node| node.cluster == cluster);
         let answers = |id| {
-            id == commons.own.id || matches!(commons.liveness(id), Some(Liveness::Alive | Liveness::Suspect))
+            id == shared_state.own.id
+                || matches!(shared_state.liveness(id), Some(Liveness::Alive | Liveness::Suspect))
         };
         if let Some(node) = gone.iter().find(|node| answers(node.id)) {
             let message = format!("node {cluster}/{} still answers", node.name);
@@ -112,7 +113,8 @@ impl MemberFleet {
         }
         self.declare_cluster_lost(cluster.clone()).await?;
         // Leads must forget the nodes too, because they forward their views of other clusters.
-        let leads = others.iter().filter(|node| node.lead && node.id != commons.own.id && answers(node.id));
+        let leads =
+            others.iter().filter(|node| node.lead && node.id != shared_state.own.id && answers(node.id));
         let leads = leads.map(|node| (node.id, format!("node {}/{}", node.cluster, node.name)));
         let (gone, cluster) = (&gone, &cluster);
         let forget = |(member, who): (MemberId, String)| async move {
@@ -123,16 +125,17 @@ impl MemberFleet {
             }
             None
         };
-        let all: Vec<_> = leads.chain([(commons.own.id, "this member".to_owned())]).map(forget).collect();
+        let all: Vec<_> =
+            leads.chain([(shared_state.own.id, "this member".to_owned())]).map(forget).collect();
         Ok(futures::future::join_all(all).await.into_iter().flatten().collect())
     }
 
     /// Returns the voters of a cluster as its lead reports them, each with `true` if it is alive.
     fn voters_of(&self, cluster: &ClusterName) -> Vec<(MemberId, bool)> {
-        let commons = &self.member.commons;
+        let shared_state = &self.member.shared_state;
         // This member may be the lead, and its own view is not among the views of the others.
-        let own = commons.own_view(crate::clock::boot_now());
-        let voters = commons.with_views(|views| {
+        let own = shared_state.own_view(crate::clock::boot_now());
+        let voters = shared_state.with_views(|views| {
             let of_cluster =
                 views.iter().chain([&own]).filter(|view| view.identity.cluster() == Some(cluster));
             let facts = of_cluster.filter_map(|view| {
@@ -142,15 +145,16 @@ impl MemberFleet {
             let voters = facts.max_by_key(|fact| fact.term).map(|fact| fact.voters.clone());
             voters.unwrap_or_default().into_iter().map(|voter| voter.member).collect::<Vec<_>>()
         });
-        let alive = |member| member == commons.own.id || commons.liveness(member) == Some(Liveness::Alive);
+        let alive =
+            |member| member == shared_state.own.id || shared_state.liveness(member) == Some(Liveness::Alive);
         voters.into_iter().map(|member| (member, alive(member))).collect()
     }
 
     /// Returns the lead of a cluster according to the views of its members.
     pub(super) fn lead_of(&self, cluster: &ClusterName) -> Option<MemberId> {
-        let commons = &self.member.commons;
-        let own = &commons.own;
-        let of_views = commons.with_views(|views| {
+        let shared_state = &self.member.shared_state;
+        let own = &shared_state.own;
+        let of_views = shared_state.with_views(|views| {
             let facts = views.iter().filter(|view| view.identity.cluster() == Some(cluster));
             let facts = facts.filter_map(|view| Some((view.cluster()?.term, view.identity.id)));
             facts.max()
@@ -166,14 +170,15 @@ impl MemberFleet {
         member: MemberId,
         request: InspectRequest,
     ) -> Result<Vec<u8>, InspectError> {
-        let commons = &self.member.commons;
-        if member == commons.own.id {
+        let shared_state = &self.member.shared_state;
+        if member == shared_state.own.id {
             let starting = || InspectError::Unreachable("is still starting".into());
-            let inspector = commons.inspector.get().ok_or_else(starting)?;
-            return inspector.answer(&commons.own, request).await.map_err(InspectError::Refused);
+            let inspector = shared_state.inspector.get().ok_or_else(starting)?;
+            return inspector.answer(&shared_state.own, request).await.map_err(InspectError::Refused);
         }
-        let link =
-            commons.link(member).ok_or_else(|| InspectError::Unreachable("it is not connected".into()))?;
+        let link = shared_state
+            .link(member)
+            .ok_or_else(|| InspectError::Unreachable("it is not connected".into()))?;
         inspect(&link, &request).await
     }
 }

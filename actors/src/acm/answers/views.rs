@@ -68,12 +68,12 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn of(commons: &SharedState, now: BootTime) -> Self {
+    pub(super) fn of(shared_state: &SharedState, now: BootTime) -> Self {
         let mut copies: BTreeMap<ReplicaId, Vec<Copy>> = BTreeMap::new();
         let mut energy: BTreeMap<(AppUid, EnergySource), MicroJoules> = BTreeMap::new();
         let mut unmetered: BTreeMap<AppUid, BTreeSet<String>> = BTreeMap::new();
-        let own = commons.own_view(now);
-        commons.with_views(|views| {
+        let own = shared_state.own_view(now);
+        shared_state.with_views(|views| {
             for view in views.iter().chain(std::iter::once(&own)) {
                 let Some(cluster) = view.identity.cluster() else { continue };
                 let metered = view.energy().map_or(&[][..], |fact| fact.apps.as_slice());
@@ -82,7 +82,7 @@ impl Copies {
                 }
                 let node =
                     || format!("{cluster}/{}", view.member().map_or("?", |member| member.name.as_str()));
-                let liveness = liveness(commons, view).unwrap_or(Liveness::Dead);
+                let liveness = liveness(shared_state, view).unwrap_or(Liveness::Dead);
                 let blind = view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?));
                 for fact in view.replicas() {
                     if metered.iter().all(|app| app.app != fact.replica.app) {

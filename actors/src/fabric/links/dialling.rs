@@ -63,12 +63,12 @@ impl LinksActor {
     pub(super) fn update_relays(&self, now: BootTime, state: &mut LinksState) {
         let asked = state.targets.iter().filter(|(address, _)| self.config.relays.contains(address));
         let configured: BTreeSet<MemberId> = asked.filter_map(|(_, target)| target.last_member).collect();
-        self.commons.update_relays(self.config.observer.lead(), &configured);
-        for linked in self.commons.links().values().filter(|linked| linked.connection.is_relayed()) {
+        self.shared_state.update_relays(self.config.observer.lead(), &configured);
+        for linked in self.shared_state.links().values().filter(|linked| linked.connection.is_relayed()) {
             let identity = linked.connection.identity();
             let member = identity.id;
             let known = state.addresses.get(&member).map(|(_, address)| *address);
-            let address = known.or_else(|| self.commons.foreign_address(member));
+            let address = known.or_else(|| self.shared_state.foreign_address(member));
             if let Some(address) = address.filter(|address| !is_relayed(*address))
                 && state.routes.upgrade_due(now, member)
             {
@@ -84,12 +84,12 @@ impl LinksActor {
     /// Updates the targets in other clusters. Leads and homes of applications connect to the leads of other
     /// clusters.
     pub(super) fn update_foreign_targets(&self, now: BootTime, state: &mut LinksState) {
-        let cluster = self.commons.own.cluster();
+        let cluster = self.shared_state.own.cluster();
         let of_other =
             |expected: &ExpectedPeer| matches!(expected, ExpectedPeer::NodeOf(of) if Some(of) != cluster);
-        let leads = self.config.observer.lead() == Some(self.commons.own.id);
-        let reaches = cluster.is_some() && (leads || self.commons.is_home());
-        let list = if reaches { self.commons.foreign_to_dial() } else { Vec::new() };
+        let leads = self.config.observer.lead() == Some(self.shared_state.own.id);
+        let reaches = cluster.is_some() && (leads || self.shared_state.is_home());
+        let list = if reaches { self.shared_state.foreign_to_dial() } else { Vec::new() };
         let of_cluster = |(cluster, member, address)| (address, (ExpectedPeer::NodeOf(cluster), member));
         let wanted: BTreeMap<SocketAddr, (ExpectedPeer, MemberId)> =
             list.into_iter().map(of_cluster).collect();
@@ -106,7 +106,7 @@ impl LinksActor {
 
     pub(super) fn update_pinned_targets(&self, now: BootTime, state: &mut LinksState) {
         let kept = self.config.observer.pinned_members();
-        let own = self.commons.own.id;
+        let own = self.shared_state.own.id;
         let wanted: BTreeMap<SocketAddr, ExpectedPeer> = kept
             .iter()
             .filter(|member| **member != own)
@@ -124,8 +124,8 @@ impl LinksActor {
     }
 
     pub(super) fn dial_due(&self, now: BootTime, state: &mut LinksState) {
-        let links = self.commons.links();
-        let cluster = self.commons.own.cluster();
+        let links = self.shared_state.links();
+        let cluster = self.shared_state.own.cluster();
         let mut contacts = links.values().filter(|l| l.connection.identity().cluster() == cluster).count()
             + state.targets.values().filter(|t| t.dialling && !t.is_pinned()).count();
         let LinksState { targets, routes, .. } = state;
@@ -143,10 +143,10 @@ impl LinksActor {
             let Some(attempt) = attempt else { continue };
             target.dialling = true;
             contacts += usize::from(!target.is_pinned());
-            let (commons, myself) = (Arc::clone(&self.commons), self.myself.clone());
+            let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
             let (target, way) = (*address, attempt.way);
             tokio::spawn(async move {
-                let message = match commons.dial(attempt).await {
+                let message = match shared_state.dial(attempt).await {
                     Ok(connection) => LinksMessage::Dialled(target, Box::new(connection)),
                     Err(error) => LinksMessage::DialFailed { target, way, error },
                 };
@@ -166,7 +166,7 @@ impl LinksActor {
         address: SocketAddr,
         expected: ExpectedPeer,
     ) -> Option<DialAttempt> {
-        let relays = member.map(|member| self.commons.relays_to(member)).unwrap_or_default();
+        let relays = member.map(|member| self.shared_state.relays_to(member)).unwrap_or_default();
         let addressed = !is_relayed(address);
         let way = match member {
             Some(member) => routes.choose(member, addressed, relays.len())?,
@@ -188,17 +188,17 @@ impl LinksActor {
         }
         // Without a known address, the member can be reached only through a relay until a hint arrives.
         let address = state.addresses.get(&member).map(|(_, address)| *address);
-        let address = address.unwrap_or_else(|| self.commons.transport.relaying().address_of(member));
+        let address = address.unwrap_or_else(|| self.shared_state.transport.relaying().address_of(member));
         let expected = ExpectedPeer::Id(identity.clone());
         self.try_member(member, self.attempt(&state.routes, Some(member), address, expected));
     }
 
     fn try_member(&self, member: MemberId, attempt: Option<DialAttempt>) {
-        let (commons, myself) = (Arc::clone(&self.commons), self.myself.clone());
+        let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
         tokio::spawn(async move {
             let way = attempt.as_ref().map(|attempt| attempt.way);
             let connected = match attempt {
-                Some(attempt) => commons.dial(attempt).await.ok(),
+                Some(attempt) => shared_state.dial(attempt).await.ok(),
                 None => None,
             };
             let message = match connected {

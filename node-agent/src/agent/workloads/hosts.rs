@@ -54,12 +54,12 @@ impl Workloads {
     /// Returns one line per known copy, local copies first. Lists only the ready copies of a service, or all
     /// if none is ready.
     fn addresses(&self, app: AppUid) -> String {
-        let commons = &self.member.commons;
-        let own = commons.own_view(boot_now());
+        let shared_state = &self.member.shared_state;
+        let own = shared_state.own_view(boot_now());
         let mut copies = BTreeSet::new();
-        commons.with_views(|views| {
+        shared_state.with_views(|views| {
             let is_alive = |view: &&View| {
-                matches!(commons.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
+                matches!(shared_state.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
             };
             for view in views.iter().filter(is_alive).chain([&own]) {
                 let Some(address) = view.member().and_then(|member| member.address) else { continue };
